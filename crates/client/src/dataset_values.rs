@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use protocol::v1::{self, file_fact::Knowledge};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
-use types::Digest;
+use types::{DatasetRole, Digest};
 use utoipa::ToSchema;
 
 use crate::{Cluster, Error, Result, names::key_name, text::error_chain};
@@ -19,6 +19,7 @@ const MAX_TOTAL_BYTES: usize = 1 << 20;
 
 const NOT_HASHED: &str = "the file's hash is not recorded in its corpus yet";
 const OLDER_LEADER: &str = "the cluster runs an older release that cannot look up current values; upgrade it";
+const SHA256_ONLY: &str = "looked up only by SHA-256, because the file's SHA-1 and MD5 are not stored";
 const TOO_LARGE: &str = "the file's values exceed 1 MiB in total";
 
 /// The result of looking up a file in one dataset. Its text is untrusted and is not escaped.
@@ -26,6 +27,9 @@ const TOO_LARGE: &str = "the file's values exceed 1 MiB in total";
 #[schema(as = FindingDatasetValue)]
 pub struct DatasetValue {
     pub dataset: String,
+    /// The role that the file's corpus gives the dataset. Null if it has none, and in the values that a finding recorded.
+    #[schema(required)]
+    pub role: Option<DatasetRole>,
     /// The dataset version that was queried. Empty if unknown.
     pub version: String,
     /// `found`, `missing` or `unavailable`.
@@ -35,7 +39,7 @@ pub struct DatasetValue {
     /// The whole value as text, if the state is `found`.
     #[schema(required)]
     pub value: Option<String>,
-    /// The reason why the lookup failed, if the state is `unavailable`.
+    /// The reason why the lookup failed, if the state is `unavailable`, or why `missing` is not conclusive.
     #[schema(required)]
     pub reason: Option<String>,
 }
@@ -43,7 +47,7 @@ pub struct DatasetValue {
 /// The current values of a file in the datasets of the corpora that have or had it.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub struct FileDatasets {
-    /// One result for each dataset. The values have at most 1 MiB in total.
+    /// One result for each dataset and role. The values have at most 1 MiB in total.
     pub values: Vec<DatasetValue>,
     /// The reason why datasets may be left out: it is unknown whether their corpus has the file. Null if none is.
     #[schema(required)]
@@ -60,7 +64,7 @@ pub struct KnownCorpora {
 
 /// The result of looking for a file in one corpus.
 enum Search {
-    Found(Vec<v1::FileFact>),
+    Found { facts: Vec<v1::FileFact>, has_all_hashes: bool },
     Absent,
     Failed(String),
 }
@@ -82,7 +86,7 @@ impl Cluster {
 
             let mut results = Results::default();
             for corpus in &corpora {
-                if corpus.datasets.iter().all(|dataset| results.has_answer(dataset)) {
+                if corpus.datasets.iter().all(|dataset| results.has_answer(dataset, role_of(corpus, dataset))) {
                     continue;
                 }
                 let search = self.search_with_datasets(key_name(corpus.key.as_ref()), sha256);
@@ -108,7 +112,8 @@ impl Cluster {
         loop {
             let page = self.call("look up the file", TIMEOUT, request.clone()).await?;
             if !page.places.is_empty() {
-                return Ok(Search::Found(page.facts));
+                let has_all_hashes = page.places.iter().any(|place| !place.sha1.is_empty() && !place.md5.is_empty());
+                return Ok(Search::Found { facts: page.facts, has_all_hashes });
             }
             first_error = first_error.or(page.errors.into_iter().next());
             if page.cursor.is_empty() {
@@ -128,27 +133,33 @@ async fn until<T>(deadline: Instant, call: impl Future<Output = Result<T>>) -> R
     result.map_err(|error| error_chain(&error))
 }
 
+fn role_of(corpus: &v1::Corpus, dataset: &str) -> Option<DatasetRole> {
+    let roles = corpus.features.as_ref()?.dataset_roles.as_ref()?.to_roles().ok()?;
+    roles.into_iter().find(|(name, _)| name.as_str() == dataset).map(|(_, role)| role)
+}
+
 /// Combines the results of several corpora, which may share datasets.
 #[derive(Default)]
 struct Results {
-    facts: Vec<v1::FileFact>,
+    values: Vec<DatasetValue>,
     /// Placeholders for the datasets of corpora that gave no result. A result from another corpus replaces them.
-    unanswered: Vec<v1::FileFact>,
+    unanswered: Vec<(v1::FileFact, Option<DatasetRole>)>,
     value_bytes: usize,
     error: Option<String>,
 }
 
 impl Results {
-    fn has_answer(&self, dataset: &str) -> bool {
-        self.facts.iter().any(|fact| fact.dataset == dataset)
+    fn has_answer(&self, dataset: &str, role: Option<DatasetRole>) -> bool {
+        self.values.iter().any(|value| value.dataset == dataset && value.role == role)
     }
 
     fn add(&mut self, corpus: &v1::Corpus, is_known: bool, search: Search) {
         let reason = match search {
-            Search::Found(facts) if facts.is_empty() => OLDER_LEADER.to_owned(),
-            Search::Found(facts) => {
+            Search::Found { facts, .. } if facts.is_empty() => OLDER_LEADER.to_owned(),
+            Search::Found { facts, has_all_hashes } => {
                 for fact in facts {
-                    self.add_fact(fact);
+                    let role = role_of(corpus, &fact.dataset);
+                    self.add_fact(fact, role, has_all_hashes);
                 }
                 return;
             }
@@ -161,11 +172,13 @@ impl Results {
                 return;
             }
         };
-        self.unanswered.extend(corpus.datasets.iter().map(|dataset| v1::FileFact::unavailable(dataset, &reason)));
+        for dataset in &corpus.datasets {
+            self.unanswered.push((v1::FileFact::unavailable(dataset, &reason), role_of(corpus, dataset)));
+        }
     }
 
-    fn add_fact(&mut self, mut fact: v1::FileFact) {
-        if self.has_answer(&fact.dataset) {
+    fn add_fact(&mut self, mut fact: v1::FileFact, role: Option<DatasetRole>, has_all_hashes: bool) {
+        if self.has_answer(&fact.dataset, role) {
             return;
         }
         if let Some(Knowledge::Value(value)) = &fact.knowledge {
@@ -175,16 +188,29 @@ impl Results {
                 self.value_bytes += value.len();
             }
         }
-        self.facts.push(fact);
+        // A dataset with a role may be keyed by any kind of hash.
+        let is_inconclusive = fact.knowledge.is_none() && role.is_some() && !has_all_hashes;
+        let mut value = DatasetValue { role, ..DatasetValue::from(&to_enrichment(fact)) };
+        if is_inconclusive {
+            value.reason = Some(SHA256_ONLY.to_owned());
+        }
+        self.values.push(value);
     }
 
     fn finish(mut self) -> FileDatasets {
-        for fact in std::mem::take(&mut self.unanswered) {
-            self.add_fact(fact);
+        for (fact, role) in std::mem::take(&mut self.unanswered) {
+            self.add_fact(fact, role, false);
         }
-        let values = self.facts.into_iter().map(|fact| DatasetValue::from(&to_enrichment(fact))).collect();
-        FileDatasets { values, error: self.error }
+        FileDatasets { values: self.values, error: self.error }
     }
+}
+
+/// Returns the warning for the `variables` that a scan's rules used without a value from a dataset. `reason` completes
+/// the sentence.
+pub fn describe_unset(variables: &[String], reason: &str) -> String {
+    let names = variables.join(", ");
+    let subject = if variables.len() == 1 { "has its default value" } else { "have their default values" };
+    format!("{names} {subject}, because {reason}")
 }
 
 pub(crate) fn to_enrichment(v1::FileFact { dataset, version, knowledge, source }: v1::FileFact) -> Enrichment {
@@ -205,6 +231,7 @@ impl From<&Enrichment> for DatasetValue {
         };
         Self {
             dataset: enrichment.dataset.clone(),
+            role: None,
             version: enrichment.version.clone(),
             state: enrichment.result.state().to_owned(),
             summary: enrichment.summary(),
@@ -230,7 +257,8 @@ mod tests {
 
     fn found(dataset: &str, bytes: usize) -> Search {
         let knowledge = Some(Knowledge::Value(vec![b'x'; bytes]));
-        Search::Found(vec![v1::FileFact { dataset: dataset.to_owned(), knowledge, ..Default::default() }])
+        let facts = vec![v1::FileFact { dataset: dataset.to_owned(), knowledge, ..Default::default() }];
+        Search::Found { facts, has_all_hashes: true }
     }
 
     fn reasons(datasets: &FileDatasets) -> Vec<Option<&str>> {
@@ -239,7 +267,8 @@ mod tests {
 
     #[test]
     fn dataset_without_an_answer_is_unavailable() {
-        assert_eq!(reasons(&combine(vec![(false, Search::Found(Vec::new()))])), [Some(OLDER_LEADER)]);
+        let without_facts = Search::Found { facts: Vec::new(), has_all_hashes: true };
+        assert_eq!(reasons(&combine(vec![(false, without_facts)])), [Some(OLDER_LEADER)]);
         assert_eq!(reasons(&combine(vec![(true, Search::Absent)])), [Some(NOT_HASHED)]);
         assert_eq!(reasons(&combine(vec![(true, Search::Failed("no worker".to_owned()))])), [Some("no worker")]);
         assert_eq!(reasons(&combine(vec![(true, Search::Absent), (false, found("known", 1))])), [None]);
@@ -251,6 +280,17 @@ mod tests {
         assert!(absent.values.is_empty() && absent.error.is_none());
         let failed = combine(vec![(false, Search::Failed("no worker".to_owned()))]);
         assert!(failed.values.is_empty() && failed.error.unwrap().ends_with("no worker"));
+    }
+
+    #[test]
+    fn miss_in_a_declared_set_is_inconclusive_without_all_hashes() {
+        let reason = |role, has_all_hashes| {
+            let mut results = Results::default();
+            results.add_fact(v1::FileFact::default(), role, has_all_hashes);
+            results.finish().values.remove(0).reason
+        };
+        assert_eq!(reason(Some(DatasetRole::Bad), false).as_deref(), Some(SHA256_ONLY));
+        assert_eq!([reason(Some(DatasetRole::Bad), true), reason(None, false)], [None, None]);
     }
 
     #[test]

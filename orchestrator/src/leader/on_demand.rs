@@ -61,18 +61,20 @@ enum Need<'r> {
     Order(v1::OrderKind),
     /// Like `Order`, but in a given lane.
     InLane(v1::OrderKind, Lane),
+    /// Like `InLane`, but on none of the workers with these names.
+    Elsewhere(v1::OrderKind, Lane, &'r [String]),
 }
 
 impl Need<'_> {
     fn lane(self) -> Lane {
-        if let Self::InLane(_, lane) = self { lane } else { Lane::Main }
+        if let Self::InLane(_, lane) | Self::Elsewhere(_, lane, _) = self { lane } else { Lane::Main }
     }
 
     /// Returns whether the result depends on the archives that the worker can open.
     fn unpacks(self) -> bool {
         match self {
             Self::Scan(_) | Self::NewerScan(..) => true,
-            Self::Order(kind) | Self::InLane(kind, _) => {
+            Self::Order(kind) | Self::InLane(kind, _) | Self::Elsewhere(kind, ..) => {
                 matches!(kind, v1::OrderKind::ReadFile | v1::OrderKind::ReadContent | v1::OrderKind::DownloadMember)
             }
         }
@@ -140,13 +142,18 @@ impl Worker {
         match need {
             Need::Scan(_) => true,
             Need::NewerScan(kind, _) | Need::Order(kind) | Need::InLane(kind, _) => self.kinds.contains(&kind.into()),
+            Need::Elsewhere(kind, _, tried) => self.kinds.contains(&kind.into()) && !tried.contains(&self.name),
         }
     }
 
-    /// Ranks the worker by the archives that it opens. Large containers came in the same release as previews.
-    fn unpacking(&self) -> (u32, bool, bool) {
+    /// Ranks the worker by the archives that it opens. Large containers came in the same release as previews. Newer
+    /// workers also look up uploads in datasets.
+    fn unpacking(&self) -> (u32, [bool; 3]) {
         let supports = |kind| self.supports(Need::Order(kind));
-        (self.archive_formats, supports(v1::OrderKind::Preview), supports(v1::OrderKind::LargeFiles))
+        (
+            self.archive_formats,
+            [v1::OrderKind::Preview, v1::OrderKind::LargeFiles, v1::OrderKind::DatasetRoles].map(supports),
+        )
     }
 
     fn lane_for(&self, need: Need<'_>) -> Lane {
@@ -282,6 +289,17 @@ impl Dispatcher {
     pub(crate) fn assign_idle(&self, tenant: &Tenant, kind: v1::OrderKind) -> Option<(Assignment<'_>, ResultReceiver)> {
         let has_waiters = self.inner.locked().waiting.values().any(|callers| *callers > 0);
         if has_waiters { None } else { self.try_assign(tenant, Need::Order(kind)) }
+    }
+
+    /// Reserves a free slot in `lane`, on a worker that supports `kind` and is not named in `tried`. Does not wait.
+    pub(crate) fn assign_elsewhere(
+        &self,
+        tenant: &Tenant,
+        kind: v1::OrderKind,
+        lane: Lane,
+        tried: &[String],
+    ) -> Option<(Assignment<'_>, ResultReceiver)> {
+        self.try_assign(tenant, Need::Elsewhere(kind, lane, tried))
     }
 
     /// Sends an order that runs beside a worker's on-demand requests, and replaces its previous such order. Returns the

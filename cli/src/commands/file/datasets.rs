@@ -33,13 +33,15 @@ pub(super) fn print(datasets: &FileDatasets, out: &mut Out) -> Result<()> {
     Ok(())
 }
 
-fn describe(DatasetValue { dataset, version, value, reason, .. }: &DatasetValue) -> String {
+fn describe(DatasetValue { dataset, role, version, state, value, reason, .. }: &DatasetValue) -> String {
     let version = if version.is_empty() { String::new() } else { format!(" (version {version})") };
+    let listed = role.map_or("listed".to_owned(), |role| format!("listed as known {role}"));
     let result = match (value, reason) {
+        (_, Some(reason)) if state == "missing" => format!("not {listed}; {}", shorten(reason)),
         (_, Some(reason)) => format!("unavailable: {}", shorten(reason)),
-        (Some(value), None) if value.is_empty() => "listed".to_owned(),
-        (Some(value), None) => format!("listed: {}", shorten(value)),
-        (None, None) => "not listed".to_owned(),
+        (Some(value), None) if value.is_empty() => listed,
+        (Some(value), None) => format!("{listed}: {}", shorten(value)),
+        (None, None) => format!("not {listed}"),
     };
     one_line(&format!("{dataset}{version}: {result}"))
 }
@@ -59,6 +61,7 @@ mod tests {
     fn value_is_escaped_and_shortened() {
         let line = describe(&DatasetValue {
             dataset: "known".to_owned(),
+            role: None,
             version: "7".to_owned(),
             state: "found".to_owned(),
             summary: String::new(),

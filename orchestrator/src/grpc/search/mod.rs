@@ -185,7 +185,8 @@ impl Service {
                 && !response.places.is_empty()
             {
                 response.facts =
-                    Box::pin(datasets::look_up(&self.node.on_demand, &tenant, &corpus.datasets, sha256)).await?;
+                    Box::pin(datasets::look_up(&self.node.on_demand, &tenant, corpus, sha256, &response.places))
+                        .await?;
             }
         }
         if !reads_gaps && !look_up::finds_everything(&query, &response.places) {

@@ -10,12 +10,14 @@ function shorten(text: string): string {
 }
 
 export function DatasetValues({ values }: { values: Schemas["FindingDatasetValue"][] }) {
-  return values.map(({ dataset, version, state, summary, value, reason }) => (
-    <div key={dataset} className="dataset-value">
+  return values.map(({ dataset, role, version, state, summary, value, reason }) => (
+    <div key={`${dataset}:${role}`} className="dataset-value">
       <div className="row">
         <span className="spacer truncate">{dataset}</span>
-        {state === "found" && <Badge tone="accent">Listed</Badge>}
-        {state === "missing" && <Badge>Not listed</Badge>}
+        {state === "found" && !role && <Badge tone="accent">Listed</Badge>}
+        {state === "found" && role === "good" && <Badge tone="success">Listed as known good</Badge>}
+        {state === "found" && role === "bad" && <Badge tone="danger">Listed as known bad</Badge>}
+        {state === "missing" && <Badge>{role ? `Not listed as known ${role}` : "Not listed"}</Badge>}
         {state === "unavailable" && <Badge tone="warning">Unavailable</Badge>}
       </div>
       {version && (
@@ -23,7 +25,7 @@ export function DatasetValues({ values }: { values: Schemas["FindingDatasetValue
           Version <Text value={version} />
         </p>
       )}
-      {state !== "missing" && (summary || reason) && (
+      {(reason || (state === "found" && summary)) && (
         <p className="muted">
           <Text value={reason ?? shorten(summary)} />
         </p>

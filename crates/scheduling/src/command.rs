@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use types::{
     CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Engine, Exception, FileOrdinal, IdentityLevel, LeaseId,
     RuleFailures, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, SegmentDescriptor, SegmentOrdinal, SessionId,
@@ -12,15 +12,16 @@ use types::{
 
 use crate::{
     AccessCommand, Advance, AlertCommand, ApprovalCommand, BucketReads, BudgetCommand, CellCommand, CompactionCommand,
-    FeedCommand, HashIndexCommand, IndexReport, IndexResult, NewRange, PinFindings, PolicyCommand, Priority, Reasons,
-    RulesetState, SetTriage, Share, TokenCommand, UnitChanges, UpdateTriage, VerdictCommand,
+    DatasetCommand, FeedCommand, HashIndexCommand, IndexReport, IndexResult, NewRange, PinFindings, PolicyCommand,
+    Priority, Reasons, RulesetState, SetTriage, Share, TokenCommand, UnitChanges, UpdateTriage, ValuesResult,
+    VerdictCommand,
 };
 
 /// Maximum number of grants per command. The limit ensures that lease IDs are unique within a log entry.
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 15;
+pub const NEWEST_FORMAT: u32 = 16;
 
 /// The log format that introduced [`ScanDone::partly_scanned`].
 pub const PARTLY_SCANNED_FORMAT: u32 = 13;
@@ -48,6 +49,9 @@ pub const YARA_X_FORMAT: u32 = 12;
 
 /// The log format that introduced ruleset versions with THOR's conventions.
 pub const CONVENTIONS_FORMAT: u32 = 15;
+
+/// The log format that introduced ruleset versions that use the variable `known_bad`.
+pub const KNOWN_BAD_FORMAT: u32 = 16;
 
 /// The log format that introduced corpora that scan large files.
 pub const LARGE_FILES_FORMAT: u32 = 15;
@@ -102,6 +106,9 @@ pub enum Command {
         /// The meaning of the built-in variables, which `digest` covers. Added in log format 15.
         #[serde(default, skip_serializing_if = "types::Conventions::is_default")]
         conventions: types::Conventions,
+        /// See [`crate::Version::uses_known_bad`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        uses_known_bad: bool,
         /// The user who pushes. A new version records the name. Added in log format 12.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         by: Option<String>,
@@ -315,6 +322,23 @@ pub enum Command {
     },
     /// Makes jobs pending again without counting a failure or a lost worker. Added in log format 15.
     ReturnJobs(crate::ReturnedJobs),
+    /// Records that every member supports a log format, and changes nothing else. Added in log format 16, and used for
+    /// all later ones.
+    EnableFormat(#[serde(deserialize_with = "known_format")] u32),
+    /// Records the versions of a corpus's datasets, or changes the checks of its hunts. Added in log format 16.
+    Datasets {
+        corpus: CorpusId,
+        command: DatasetCommand,
+    },
+}
+
+/// Decodes the number of a log format. Fails for a newer one, so that a member stops there as at any unknown command.
+fn known_format<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
+    let format = u32::deserialize(deserializer)?;
+    if format > NEWEST_FORMAT {
+        return Err(D::Error::custom(format_args!("log format {format} is newer than {NEWEST_FORMAT}")));
+    }
+    Ok(format)
 }
 
 /// The scope of a rescan.
@@ -343,6 +367,9 @@ pub enum RescanScope {
     /// Retries the segments that have a missing file: one that a scan could not find, but that no listing has confirmed
     /// as gone. Other files with exceptions in those segments are rescanned too. Added in log format 6.
     Missing,
+    /// Makes the results unchecked, so that the files whose dataset values have changed are rescanned. Does nothing in a
+    /// corpus without datasets. Added in log format 16.
+    Datasets,
 }
 
 impl Command {
@@ -390,6 +417,8 @@ impl Command {
             | Self::EnableFormat13
             | Self::EnableFormat14
             | Self::EnableFormat15
+            | Self::EnableFormat(_)
+            | Self::Datasets { .. }
             | Self::EnableLifecycle
             | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }
@@ -551,6 +580,10 @@ pub struct ScanDone {
     /// The number of UPX-packed programs in each file that is or contains one. Added in log format 15.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub packed: BTreeMap<FileOrdinal, u32>,
+    /// The dataset values that the rules saw. `None` in a corpus that is not tracked, and from workers of earlier
+    /// releases. Added in log format 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub values: Option<ValuesResult>,
 }
 
 fn is_zero(count: &u32) -> bool {

@@ -10,7 +10,7 @@ use types::{
 };
 
 use crate::{
-    Compaction, Discovery, HashIndex, IdentityLevels, IndexState, PendingWork, Predecessors, Verdicts,
+    Compaction, DatasetVersions, Discovery, HashIndex, IdentityLevels, IndexState, PendingWork, Predecessors, Verdicts,
     compaction::Expiry, gone_times::GoneTimes, lifecycle::EntryRecords, manifest_set::ManifestSet, paged::PagedMap,
     segment_list::SegmentList,
 };
@@ -72,6 +72,9 @@ pub struct Corpus {
     /// The reasons why entries ended. Added in log format 14.
     #[serde(default, skip_serializing_if = "EntryRecords::is_empty")]
     pub(crate) entries: EntryRecords,
+    /// The versions of the datasets that hunts follow. Added in log format 16.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub datasets: DatasetVersions,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -130,6 +133,7 @@ impl Corpus {
             gone_times: GoneTimes::default(),
             verdicts: Verdicts::default(),
             entries: EntryRecords::default(),
+            datasets: DatasetVersions::default(),
         }
     }
 
@@ -388,6 +392,9 @@ impl Corpus {
         }
         if !self.are_verdicts_valid() {
             return Err("its verdicts do not match its segments");
+        }
+        if !self.datasets.is_valid(&self.spec.datasets) {
+            return Err("its recorded versions do not match its datasets");
         }
         self.discovery.check_exported(next)
     }

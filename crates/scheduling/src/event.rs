@@ -116,6 +116,10 @@ pub enum Event {
     TenancyChanged {
         tenant: Tenant,
     },
+    /// The recorded dataset versions of a corpus, or the segments that await checks, may have changed.
+    DatasetsUpdated {
+        corpus: CorpusId,
+    },
     /// A replay was queued. `findings` is the number of findings before filtering by rule, tag and severity.
     ReplayQueued {
         findings: u64,

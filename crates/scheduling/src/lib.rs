@@ -33,6 +33,7 @@ mod compact;
 mod compaction;
 mod corpus;
 mod coverage;
+mod datasets;
 mod disabled;
 mod discovery;
 mod effects;
@@ -103,9 +104,9 @@ pub use cell::{
 };
 pub use command::{
     ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, CONTAINERS_FORMAT, CONVENTIONS_FORMAT, Command,
-    FORMATS_RESCAN_FORMAT, Grant, LARGE_FILES_FORMAT, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT,
-    PACKED_FORMAT, PARTLY_SCANNED_FORMAT, RECOVERY_FORMAT, REUSED_FILES_FORMAT, RescanScope, RulesetResult,
-    SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, UNCHANGED_FORMAT, Work, YARA_X_FORMAT,
+    FORMATS_RESCAN_FORMAT, Grant, KNOWN_BAD_FORMAT, LARGE_FILES_FORMAT, ListingResult, MAX_GRANTS_PER_COMMAND,
+    NEWEST_FORMAT, PACKED_FORMAT, PARTLY_SCANNED_FORMAT, RECOVERY_FORMAT, REUSED_FILES_FORMAT, RescanScope,
+    RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, UNCHANGED_FORMAT, Work, YARA_X_FORMAT,
 };
 pub use compaction::{
     Compaction, CompactionCommand, CompactionJob, CompactionResult, LARGE_MERGES_FORMAT, MAX_MERGE_SOURCES, MergeInput,
@@ -113,6 +114,10 @@ pub use compaction::{
 };
 pub use corpus::Corpus;
 pub use coverage::{Coverage, FindingsObject, Hunt};
+pub use datasets::{
+    DATASETS_FORMAT, DatasetChange, DatasetCommand, DatasetVersions, PriorValues, RecordedVersion, ValuesObject,
+    ValuesRef, ValuesResult, VersionChange,
+};
 pub use disabled::DISABLED_RULES_FORMAT;
 pub use discovery::{
     Discovery, KeyRange, ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JOB, NewRange, RangeView, Relists,

@@ -14,7 +14,7 @@ use crate::{
 /// The status of a hunt. A hunt never ends by itself: once caught up, it scans new files as they arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HuntState {
-    /// Files are pending or missing, the first listing has not completed, or the latest listing failed.
+    /// Files are pending, missing or unchecked, the first listing has not completed, or the latest listing failed.
     Running,
     /// Every stored file has an outcome.
     CaughtUp,
@@ -49,6 +49,10 @@ pub struct HuntView {
     /// Number of files that a scan could not find, but whose removal no listing has confirmed yet. Included in
     /// `outcomes.gone`. Always 0 for a superseded ruleset version.
     pub missing_files: u64,
+    /// Number of [unchecked](Coverage::unchecked) segments. Always 0 for a superseded ruleset version.
+    pub unchecked_segments: u64,
+    /// See [`Coverage::has_assumed_values`]. Always `false` for a superseded ruleset version.
+    pub has_assumed_values: bool,
     pub done_bytes: u64,
     pub scanned_bytes: u64,
     pub bucket_reads: BucketReads,
@@ -89,7 +93,8 @@ pub enum WorkClass {
     Fresh,
     /// The segment already existed when the ruleset was created or last got a new version.
     Sweep,
-    /// The ruleset has background priority, or the segment is being rescanned for new archive formats.
+    /// The ruleset has background priority, or the segment is rescanned for new archive formats, or checked for the
+    /// first time after an upgrade.
     Background,
 }
 
@@ -270,7 +275,9 @@ impl State {
         let is_current = version.number == ruleset.current().number;
         let missing = coverage.missing_at(version.number).map(|(_, files)| files);
         let missing_files = if is_current { missing.sum::<u64>() } else { 0 };
-        let caught_up_at = hunt.caught_up_at.filter(|_| missing_files == 0 && hunt.held_files == 0);
+        let unchecked_segments = if is_current { coverage.unchecked().len() } else { 0 };
+        let is_settled = missing_files == 0 && hunt.held_files == 0 && unchecked_segments == 0;
+        let caught_up_at = if is_settled { hunt.caught_up_at } else { None };
         let state = self.hunt_state(corpus, ruleset, version.number, caught_up_at);
         Some(HuntView {
             ruleset: ruleset.key.clone(),
@@ -286,6 +293,8 @@ impl State {
             index_excluded: hunt.index_excluded,
             pending_files: hunt.stored_files(corpus) - hunt.outcomes.total(),
             missing_files,
+            unchecked_segments,
+            has_assumed_values: is_current && coverage.has_assumed_values(),
             held_files: hunt.held_files,
             read_plan: hunt.read_plan.clone(),
             done_bytes: hunt.bytes,

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use corpus::Identities;
 use scheduling::{Evidence, Gate};
-use store::Store;
 use types::{Cause, FileOrdinal, FileVerdict, SegmentOrdinal};
 
-use crate::{Answer, ReadError, Wanted, evaluation::Evaluation, rule_sources::may_use_datasets};
+use crate::{Answer, Wanted, evaluation::Evaluation};
 
 const MAX_RULES: usize = 20;
 
@@ -65,6 +64,9 @@ impl Facts<'_> {
             } else if let Some(disabled @ 1..) = skipped.max(disabled) {
                 answer.reasons.push(format!("overrides disable {disabled} of the rules of ruleset {name}"));
             }
+            if hunt.awaits_check(segment) {
+                answer.reasons.push(format!("ruleset {name} has yet to check the file against the current datasets"));
+            }
             answer.reasons.push(match hunt.unscanned(segment).find(|(it, _)| *it == file) {
                 Some((_, cause)) => format!("ruleset {name} did not scan all of the file: {cause}"),
                 None if hunt.has_scanned(segment) || hunt.obstacle.is_some() => continue,
@@ -99,27 +101,4 @@ impl Facts<'_> {
         };
         answer.reasons.push(format!("the file's release does not apply, because {obstacle}"));
     }
-}
-
-/// Returns a reason for each dataset that has changed since a ruleset may have used it in the segment.
-pub(crate) async fn changed_datasets(
-    store: &Store,
-    gate: &Gate,
-    segment: SegmentOrdinal,
-) -> Result<Vec<String>, ReadError> {
-    let mut reasons = Vec::new();
-    for hunt in &gate.hunts {
-        let (ruleset, corpus) = (&hunt.ruleset.name, &gate.corpus.key.name);
-        let version = hunt.stored.as_deref().zip(hunt.version_of(segment)).and_then(|(it, at)| it.version(at));
-        let Some(version) = version else { continue };
-        for dataset in gate.changed_datasets(hunt, segment) {
-            if may_use_datasets(store, version).await? {
-                reasons.push(format!(
-                    "ruleset {ruleset} may have used an earlier version of dataset {dataset}; \
-                     renew the verdict with `dragnet hunt rescan {ruleset} --corpus {corpus}`"
-                ));
-            }
-        }
-    }
-    Ok(reasons)
 }

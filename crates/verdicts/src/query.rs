@@ -19,7 +19,7 @@ use crate::{
     FileVersion, ReadError,
     assessment::{self, Assessment},
     evaluation::Evaluation,
-    explanation::{Facts, changed_datasets},
+    explanation::Facts,
     key_cache::{KeyCache, KeyStorage},
     shared_reads::{SegmentObjects, SharedReads},
 };
@@ -122,7 +122,8 @@ impl Queries {
         now: Timestamp,
     ) -> Result<Answer, ReadError> {
         let ticket = self.reads.ticket();
-        let (matcher, mut answers) = (self.matcher(gate, now).await, Vec::new());
+        let matcher = self.matcher(gate, now).await;
+        let mut answers = Vec::new();
         // Uploads wait for verdicts, so these have their own share, which the tenant's other calls cannot use up.
         let owner = format!("(verdicts of {})", gate.corpus.key.tenant);
         let account = budget::process().account(&owner).without_refusals();
@@ -155,25 +156,25 @@ impl Queries {
         wanted: &Wanted,
     ) -> Result<Option<Answer>, ReadError> {
         let Some(version) = objects.files.get(file) else { return Ok(None) };
-        let (identities, mut assessments) = (objects.files.identities.as_ref(), Vec::new());
+        let identities = objects.files.identities.as_ref();
+        let mut assessments = Vec::new();
         for download in &objects.downloads {
             assessments.push(Assessment::decode(download.clone(), gate, matcher, Some(file)).await?);
         }
         let evaluation = Evaluation::new(gate, segment, assessments, identities);
         let evidence = evaluation.evidence(&self.store, gate, segment).await?;
-        let mut answer = Facts { gate, segment, file, identities, evaluation, evidence }.explain(wanted);
+        let answer = Facts { gate, segment, file, identities, evaluation, evidence }.explain(wanted);
         if !wanted.accepts(&version, answer.verdict) {
             return Ok(None);
         }
-        answer.reasons.extend(changed_datasets(&self.store, gate, segment).await?);
         Ok(Some(Answer { file: Some(version), ..answer }))
     }
 
     async fn matcher(&self, gate: &Gate, now: Timestamp) -> Arc<Matcher> {
-        let (tenant, matchers) = (&gate.corpus.key.tenant, || self.matchers.locked());
-        let cached = matchers().get(tenant).cloned().unwrap_or_default();
+        let tenant = &gate.corpus.key.tenant;
+        let cached = self.matchers.locked().get(tenant).cloned().unwrap_or_default();
         let matcher = assessment::refresh(cached, gate, now).await;
-        matchers().insert(tenant.clone(), Arc::clone(&matcher));
+        self.matchers.locked().insert(tenant.clone(), Arc::clone(&matcher));
         matcher
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the sources of a ruleset version to learn whether it has an enabled rule, and whether it uses datasets.
+//! Reads the sources of a ruleset version to learn whether it has an enabled rule.
 
 use std::sync::{Arc, LazyLock};
 
@@ -22,15 +22,6 @@ pub async fn has_enabled_rules(store: &Store, version: &Version, disabled: Disab
     let key = disabled.digest_with(version.digest);
     let test = move |artifact: RulesetArtifact| rules::has_enabled_rules(&artifact, &disabled);
     Ok(test_sources(store, version, key, test).await?.unwrap_or(estimate))
-}
-
-/// Returns whether a version mentions a variable that datasets supply, or its sources are lost.
-pub(crate) async fn may_use_datasets(store: &Store, version: &Version) -> Result<bool, ReadError> {
-    let key = Digest::of_parts(["datasets".as_bytes(), version.digest.as_bytes().as_slice()]);
-    let test = |artifact: RulesetArtifact| {
-        artifact.sources.iter().any(|source| rules::mentions(&source.text, rules::DATASET_VARIABLES))
-    };
-    Ok(test_sources(store, version, key, test).await?.unwrap_or(true))
 }
 
 /// Returns the result of `test`, which is cached under `key`, or `None` if the sources are lost.

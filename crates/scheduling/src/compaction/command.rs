@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use types::{CorpusId, IdentityLevel, LeaseId, RulesetId, SegmentDescriptor, Timestamp};
 
+use crate::ValuesObject;
+
 /// Changes which segments a corpus consists of. Added in log format 11.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompactionCommand {
@@ -45,11 +47,14 @@ pub struct MergedResult {
     pub findings: u32,
     /// Number of files on which some rules failed.
     pub rule_failures: u64,
+    /// The place of the merged dataset values. Ignored unless a source has an object. Added in log format 16.
+    #[serde(default, skip_serializing_if = "ValuesObject::is_unrecorded")]
+    pub values: ValuesObject,
 }
 
 impl MergedResult {
     /// Returns the result of a ruleset that has neither findings nor rule failures.
     pub const fn empty(ruleset: RulesetId) -> Self {
-        Self { ruleset, matched: 0, findings: 0, rule_failures: 0 }
+        Self { ruleset, matched: 0, findings: 0, rule_failures: 0, values: ValuesObject::Unrecorded }
     }
 }

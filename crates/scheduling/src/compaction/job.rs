@@ -5,7 +5,7 @@ use types::{
 };
 
 use super::Layout;
-use crate::{Coverage, FindingsObject, State, Work};
+use crate::{Coverage, FindingsObject, State, ValuesRef, Work};
 
 /// The inputs of a compaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct CompactionJob {
     pub ordinal: SegmentOrdinal,
     /// The segments to concatenate, in this order.
     pub sources: Vec<MergeSource>,
-    /// The rulesets that have findings or rule failures in any source, sorted.
+    /// The rulesets that have findings, rule failures or dataset values in any source, sorted.
     pub targets: Vec<MergeTarget>,
     /// The oldest content index format of the segments to merge. `None` if any segment has no index.
     pub index_format: Option<u32>,
@@ -38,8 +38,10 @@ pub struct MergeTarget {
     pub ruleset: RulesetId,
     /// The ruleset version of the source segments' results. The merged results have the same version.
     pub version: RulesetVersion,
-    /// The source segments that have findings or rule failures, in order. Never empty.
+    /// The source segments that have findings or rule failures, in order.
     pub inputs: Vec<MergeInput>,
+    /// The source segments that have an object with dataset values, in order.
+    pub values: Vec<(SegmentOrdinal, ValuesRef)>,
 }
 
 /// The stored results of one ruleset for one source segment.
@@ -87,5 +89,9 @@ fn target(ruleset: RulesetId, coverage: &Coverage, sources: &[SegmentOrdinal]) -
         has_rule_failures: coverage.rule_failures_of(*segment) > 0,
     });
     let inputs: Vec<_> = inputs.filter(|input| input.findings.is_some() || input.has_rule_failures).collect();
-    (!inputs.is_empty()).then_some(MergeTarget { ruleset, version, inputs })
+    let values: Vec<_> = sources.iter().filter_map(|source| Some((*source, coverage.values_of(*source)?))).collect();
+    if inputs.is_empty() && values.is_empty() {
+        return None;
+    }
+    Some(MergeTarget { ruleset, version, inputs, values })
 }

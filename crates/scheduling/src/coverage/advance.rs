@@ -45,6 +45,7 @@ impl Coverage {
     /// Makes the result of a segment that [can advance](Self::can_advance) count for version `to`.
     pub(crate) fn advance(&mut self, segment: SegmentOrdinal, to: RulesetVersion, corpus: &Corpus) {
         self.move_to(segment, to);
+        self.advance_values(segment, to);
         self.set_index_excluded(segment, 0);
         if let Some(object) = self.findings_of(segment).copied() {
             self.set_findings(segment, Some((object, to)));

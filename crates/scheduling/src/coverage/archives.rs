@@ -65,6 +65,7 @@ impl Coverage {
             // For a new version, scan incomplete archives with all units. Members that could not be opened before may
             // open now, and the older units have not run on them.
             _ if target.from != Some(target.to) => self.incomplete_of(segment).chain(excepted.clone()).collect(),
+            None if self.is_check(segment, target) => BTreeSet::new(),
             None => self.plain_exceptions_of(segment).map(files).collect(),
             Some(rescan) if rescan.with_exceptions => {
                 self.plain_exceptions_of(segment).map(files).chain(rescan.files.iter().copied()).collect()

@@ -49,9 +49,9 @@ impl Coverage {
         &live - self.fresh(&live)
     }
 
-    /// Returns the [pending](Self::pending) segments that may be scanned now.
+    /// Returns the [pending](Self::pending) segments that may be scanned now, and those whose checks are released.
     pub fn runnable(&self, version: RulesetVersion, corpus: &Corpus) -> RoaringBitmap {
-        let pending = self.pending(version, corpus);
+        let pending = self.pending(version, corpus) | self.released();
         if !self.is_waiting(version) {
             return pending;
         }
@@ -61,7 +61,7 @@ impl Coverage {
 
     /// Returns whether a live segment is [runnable](Self::runnable).
     pub(crate) fn is_runnable(&self, segment: SegmentOrdinal, version: RulesetVersion) -> bool {
-        self.is_pending(segment, version)
+        (self.is_pending(segment, version) || self.released().contains(segment.0))
             && (!self.is_waiting(version) || self.is_fresh(segment) || self.done_version(segment) == Some(version))
     }
 

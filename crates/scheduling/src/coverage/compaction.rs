@@ -11,7 +11,7 @@ use roaring::RoaringBitmap;
 use types::{Exception, FileOrdinal, LeaseId, RulesetVersion, SegmentArchives, SegmentOrdinal};
 
 use super::{Coverage, FindingsObject};
-use crate::{Corpus, MergedResult, Reasons, compaction::Layout};
+use crate::{Corpus, MergedResult, Reasons, ValuesRef, compaction::Layout};
 
 impl Coverage {
     /// Returns the `segments` that cannot be merged, because they are abandoned or being rescanned.
@@ -26,12 +26,16 @@ impl Coverage {
 
     /// Groups segments by scan progress, because only segments with equal progress can be merged.
     ///
-    /// Scanned segments form one group per ruleset version, or two if some lack withheld rules. Unscanned segments form
-    /// two groups, depending on whether their files arrived before or after the hunt started. Empty groups are omitted.
+    /// Scanned segments form one group per ruleset version, or more if some lack withheld rules or a record of
+    /// their dataset values. Unscanned segments form two groups, depending on whether their files arrived before or
+    /// after the hunt started. Empty groups are omitted.
     pub(crate) fn split_by_progress(&self, mut segments: RoaringBitmap) -> Vec<RoaringBitmap> {
         let mut parts: Vec<_> = self.done.values().map(|done| &segments & done).collect();
         if !self.lacking_rules.is_disjoint(&segments) {
             parts = parts.iter().flat_map(|part| [part & &self.lacking_rules, part - &self.lacking_rules]).collect();
+        }
+        if !self.unchecked().is_empty() {
+            parts = parts.into_iter().flat_map(|part| self.values.split(part)).collect();
         }
         parts.push(self.fresh(&segments));
         parts.iter().for_each(|part| segments -= part);
@@ -108,6 +112,7 @@ impl Coverage {
         self.copy_exceptions(layout, merged);
         self.copy_archives(layout, merged);
         self.copy_packed(layout, merged);
+        self.copy_values(layout, merged, ValuesRef { version, lease }, reported.values);
         // The state records how many files the index excluded, but not which. The merge may have omitted some of them,
         // so cap the count at the number of clean files.
         let clean = layout.files() - matched - u32::try_from(self.excepted_of(merged).count()).unwrap_or_default();
@@ -217,6 +222,7 @@ impl Coverage {
             backdated,
             outdated,
             lacking_rules,
+            values,
             findings: _,
             unchanged: _,
             index_excluded: _,
@@ -248,6 +254,7 @@ impl Coverage {
         backdated.remove(segment.0);
         outdated.remove(segment.0);
         lacking_rules.remove(segment.0);
+        values.forget(segment);
     }
 }
 

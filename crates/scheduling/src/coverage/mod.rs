@@ -14,6 +14,7 @@ mod partly_scanned;
 mod slice;
 mod transfer;
 mod unchanged;
+mod values;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -29,6 +30,7 @@ use crate::{
     paged::PagedMap,
 };
 pub(crate) use archives::ArchiveRescan;
+use values::Values;
 
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 pub struct Coverage {
@@ -118,6 +120,9 @@ pub struct Coverage {
     /// The [packed programs](ScanDone::packed) of each segment's latest result. Added in log format 15.
     #[serde(default, skip_serializing_if = "PagedMap::is_empty")]
     packed: PagedMap<SegmentOrdinal, BTreeMap<FileOrdinal, u32>>,
+    /// The dataset values that the results rest on. Added in log format 16.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    values: Values,
 }
 
 /// Identifies the object that holds a segment's findings. The object's key includes the lease ID, so a worker that lost
@@ -300,11 +305,11 @@ impl Coverage {
         pending | &self.marked_for_rescan
     }
 
-    /// Returns `true` if there are no [pending](Self::pending) segments. Avoids building the bitmap of pending
-    /// segments.
+    /// Returns `true` if there are no [pending](Self::pending) segments, and no released checks. Avoids building the
+    /// bitmap of pending segments.
     pub(crate) fn has_no_pending(&self, version: RulesetVersion, corpus: &Corpus) -> bool {
         let done = self.done.get(&version).map_or(0, RoaringBitmap::len);
-        done == u64::from(corpus.segment_count()) && self.marked_for_rescan.is_empty()
+        done == u64::from(corpus.segment_count()) && self.marked_for_rescan.is_empty() && self.released().is_empty()
     }
 
     /// Returns whether a segment is fresh. A segment is fresh if its files arrived after the hunt started and have
@@ -465,6 +470,7 @@ impl Coverage {
         self.index_excluded = PagedMap::default();
         self.attempts = AttemptTable::default();
         self.abandoned.clear();
+        self.values.discard();
         self.first_fresh = corpus.next_ordinal(); // so that the rescan does not delay new files
         if let Some(hunt) = self.hunts.get_mut(&version) {
             *hunt = Hunt { read_plan: hunt.read_plan.take(), ..Hunt::new(now, self.opens_archives) };
@@ -575,6 +581,7 @@ impl Coverage {
 
     pub(crate) fn record_abandoned(&mut self, segment: SegmentOrdinal, reason: String) {
         self.abandoned.insert(segment, reason);
+        self.values.forget(segment); // a retry scans every file with all rules
     }
 
     /// Adds an earlier findings object to the result of a segment that was just abandoned at `version`. Every file has

@@ -49,6 +49,7 @@ impl Coverage {
             lacking_rules: copy_bits(&self.lacking_rules, segments.clone()),
             ended: Endings::default(),
             packed: copy_pages(&self.packed, segments.clone()),
+            values: self.values.slice(segments.clone()),
         };
         for (segment, position) in segments {
             sliced.set_index_excluded(position, self.index_excluded_of(segment));
@@ -79,7 +80,7 @@ fn copy_groups(
     copies.filter(|(_, bits)| !bits.is_empty()).collect()
 }
 
-fn copy_bits(bits: &RoaringBitmap, segments: impl Renumbering) -> RoaringBitmap {
+pub(super) fn copy_bits(bits: &RoaringBitmap, segments: impl Renumbering) -> RoaringBitmap {
     segments.filter(|(segment, _)| bits.contains(segment.0)).map(|(_, position)| position.0).collect()
 }
 
@@ -87,7 +88,10 @@ fn copy_rows<T: Clone>(rows: &BTreeMap<SegmentOrdinal, T>, segments: impl Renumb
     segments.filter_map(|(segment, position)| Some((position, rows.get(&segment)?.clone()))).collect()
 }
 
-fn copy_pages<T: Clone>(rows: &PagedMap<SegmentOrdinal, T>, segments: impl Renumbering) -> PagedMap<SegmentOrdinal, T> {
+pub(super) fn copy_pages<T: Clone>(
+    rows: &PagedMap<SegmentOrdinal, T>,
+    segments: impl Renumbering,
+) -> PagedMap<SegmentOrdinal, T> {
     let mut copy = PagedMap::new();
     for (position, row) in segments.filter_map(|(segment, position)| Some((position, rows.get(segment)?))) {
         copy.insert(position, row.clone());

@@ -25,7 +25,7 @@ impl Coverage {
         changed.extend(self.archives.differing(&earlier.archives).map(|segment| segment.0));
         changed.extend(self.excepted.differing(&earlier.excepted).map(|segment| segment.0));
         changed.extend(self.partly_scanned.differing(&earlier.partly_scanned).map(|segment| segment.0));
-        changed
+        changed | self.values.changed_since(&earlier.values)
     }
 
     /// Returns whether storing this coverage requires Raft log format 11.
@@ -75,6 +75,9 @@ impl Coverage {
         }
         if !self.ended.is_valid(corpus) {
             return Err("endings refer to unknown files");
+        }
+        if !self.are_values_valid() || (!corpus.datasets.is_tracked() && !self.unchecked().is_empty()) {
+            return Err("dataset values do not match the results");
         }
         if !self.are_unchanged_valid() {
             return Err("unchanged findings have no earlier object");

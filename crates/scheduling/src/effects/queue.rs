@@ -50,6 +50,8 @@ pub enum ReplacementCause {
     HuntDeleted,
     /// A user reset these findings, which had stayed in the inbox only because work on them had started. Sorted.
     Reset(Vec<u128>),
+    /// A check replaced the segment's result, because dataset values had changed. Added in log format 16.
+    Check,
 }
 
 impl Replacement {
@@ -70,7 +72,10 @@ impl Replacement {
         let is_selected = match &self.cause {
             ReplacementCause::Touch { files, .. } | ReplacementCause::Expiry { files, .. } => files.contains(file),
             ReplacementCause::Reset(findings) => findings.binary_search(&finding).is_ok(),
-            ReplacementCause::Scan { .. } | ReplacementCause::CorpusRemoved | ReplacementCause::HuntDeleted => true,
+            ReplacementCause::Scan { .. }
+            | ReplacementCause::Check
+            | ReplacementCause::CorpusRemoved
+            | ReplacementCause::HuntDeleted => true,
         };
         is_selected && !self.carried.contains(file)
     }
@@ -80,7 +85,10 @@ impl Replacement {
         let selection = match &self.cause {
             ReplacementCause::Touch { files, .. } | ReplacementCause::Expiry { files, .. } => files.len() * 2,
             ReplacementCause::Reset(findings) => findings.len() as u64 * 18,
-            ReplacementCause::Scan { .. } | ReplacementCause::CorpusRemoved | ReplacementCause::HuntDeleted => 0,
+            ReplacementCause::Scan { .. }
+            | ReplacementCause::Check
+            | ReplacementCause::CorpusRemoved
+            | ReplacementCause::HuntDeleted => 0,
         };
         1 + (selection + (self.gone.len() + self.carried.len()) * 2) / BYTES_PER_WEIGHT as u64
     }

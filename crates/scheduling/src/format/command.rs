@@ -11,14 +11,14 @@ use super::{
 use crate::{
     ACCESS_FORMAT, ADVANCE_FORMAT, ALERTS_FORMAT, APPROVALS_FORMAT, ARCHIVES_FORMAT, ASSIGNEES_FORMAT, AlertCommand,
     ApprovalCommand, AttemptResult, BUCKET_READS_FORMAT, CELLS_FORMAT, CONTAINERS_FORMAT, CellCommand, Command,
-    CompactionCommand, CompactionResult, DEFAULT_SEVERITY_FORMAT, DELIVERY_FORMAT, DISABLED_RULES_FORMAT,
-    EFFECTS_FORMAT, EVIDENCE_FORMAT, FEED_DETAILS_FORMAT, FORMATS_RESCAN_FORMAT, FeedCommand, GATES_FORMAT,
-    HASH_INDEX_FORMAT, HOLD_FORMAT, IDENTITIES_FORMAT, IndexResult, LARGE_MERGES_FORMAT, LIFECYCLE_FORMAT,
-    LIVE_LANE_FORMAT, Lane, ListingResult, PACKED_FORMAT, PARTLY_SCANNED_FORMAT, PINS_FORMAT, POLICY_FORMAT,
-    PREDECESSORS_FORMAT, PolicyChange, QUERIES_FORMAT, READ_BUDGET_FORMAT, RECORDS_FORMAT, RECOVERY_FORMAT,
-    REPORTS_FORMAT, RETURNS_FORMAT, REUSED_FILES_FORMAT, ReportChange, RescanScope, RulesetResult, SCALE_FORMAT,
-    ScanDone, TALLY_AUTHORS_FORMAT, TRIAGE_FORMAT, TokenCommand, UNCHANGED_FORMAT, UNIT_CHANGES_FORMAT,
-    VERDICTS_FORMAT, VerdictCommand, Work,
+    CompactionCommand, CompactionResult, DATASETS_FORMAT, DEFAULT_SEVERITY_FORMAT, DELIVERY_FORMAT,
+    DISABLED_RULES_FORMAT, EFFECTS_FORMAT, EVIDENCE_FORMAT, FEED_DETAILS_FORMAT, FORMATS_RESCAN_FORMAT, FeedCommand,
+    GATES_FORMAT, HASH_INDEX_FORMAT, HOLD_FORMAT, IDENTITIES_FORMAT, IndexResult, KNOWN_BAD_FORMAT,
+    LARGE_MERGES_FORMAT, LIFECYCLE_FORMAT, LIVE_LANE_FORMAT, Lane, ListingResult, NEWEST_FORMAT, PACKED_FORMAT,
+    PARTLY_SCANNED_FORMAT, PINS_FORMAT, POLICY_FORMAT, PREDECESSORS_FORMAT, PolicyChange, QUERIES_FORMAT, QueryChange,
+    READ_BUDGET_FORMAT, RECORDS_FORMAT, RECOVERY_FORMAT, REPORTS_FORMAT, RETURNS_FORMAT, REUSED_FILES_FORMAT,
+    ReportChange, RescanScope, RulesetResult, SCALE_FORMAT, ScanDone, TALLY_AUTHORS_FORMAT, TRIAGE_FORMAT,
+    TokenCommand, UNCHANGED_FORMAT, UNIT_CHANGES_FORMAT, VERDICTS_FORMAT, VerdictCommand, Work,
 };
 
 impl Command {
@@ -31,7 +31,9 @@ impl Command {
             Self::PutCorpus { spec, .. } => corpus_spec_format(spec),
             Self::DeleteCorpus { .. } => 0,
             Self::Approvals(command) => APPROVALS_FORMAT.max(approval_format(command)),
-            Self::PutRuleset { engine, conventions, by, .. } => version_format(*engine, *conventions, by.as_deref()),
+            Self::PutRuleset { engine, conventions, uses_known_bad, by, .. } => {
+                version_format(*engine, *conventions, *uses_known_bad, by.as_deref())
+            }
             Self::PushChanges(changes) => UNIT_CHANGES_FORMAT.max(changes.push.format()),
             Self::SetRulesetState { .. } => 0,
             Self::SkipDisabledRules { .. } => DISABLED_RULES_FORMAT,
@@ -73,8 +75,9 @@ impl Command {
             Self::Verdicts { command, .. } => VERDICTS_FORMAT.max(verdict_format(command)),
             Self::Budget(_) => READ_BUDGET_FORMAT,
             Self::Report(command) => report_format(&command.change),
-            Self::Query(_) => QUERIES_FORMAT,
+            Self::Query(command) => query_format(&command.change),
             Self::Effects(_) => EFFECTS_FORMAT,
+            Self::Datasets { .. } => DATASETS_FORMAT,
 
             Self::EnableTriage => TRIAGE_FORMAT,
             Self::EnableAlerts => ALERTS_FORMAT,
@@ -84,6 +87,7 @@ impl Command {
             Self::EnableFormat14 => 14,
             Self::EnableLifecycle => LIFECYCLE_FORMAT,
             Self::EnableFormat15 => 15,
+            Self::EnableFormat(format) => DATASETS_FORMAT.max(*format),
         }
     }
 
@@ -98,6 +102,7 @@ impl Command {
             13 => Some(Self::EnableFormat13),
             14 => Some(Self::EnableFormat14),
             15 => Some(Self::EnableFormat15),
+            DATASETS_FORMAT..=NEWEST_FORMAT => Some(Self::EnableFormat(format)),
             _ => None,
         }
     }
@@ -134,6 +139,7 @@ fn scan_format(done: &ScanDone) -> u32 {
         reused_files,
         comparison,
         packed,
+        values,
     } = done;
     newest_used([
         (!rule_failures.is_empty(), 2),
@@ -149,6 +155,7 @@ fn scan_format(done: &ScanDone) -> u32 {
         (archives.as_ref().is_some_and(SegmentArchives::uses_containers), CONTAINERS_FORMAT),
         (archives.as_ref().is_some_and(SegmentArchives::has_evidence), EVIDENCE_FORMAT),
         (!packed.is_empty(), PACKED_FORMAT),
+        (values.is_some(), DATASETS_FORMAT),
     ])
 }
 
@@ -177,8 +184,9 @@ fn index_format(result: &IndexResult) -> u32 {
 
 fn compaction_format(command: &CompactionCommand) -> u32 {
     match command {
-        CompactionCommand::Settle { result: CompactionResult::Done { identity_level, .. }, .. } => {
-            newest_used([(identity_level.is_some(), IDENTITIES_FORMAT)])
+        CompactionCommand::Settle { result: CompactionResult::Done { identity_level, results, .. }, .. } => {
+            let has_values = results.iter().any(|result| !result.values.is_unrecorded());
+            newest_used([(identity_level.is_some(), IDENTITIES_FORMAT), (has_values, DATASETS_FORMAT)])
         }
         CompactionCommand::Settle { result: CompactionResult::Failed { .. }, .. }
         | CompactionCommand::Expire { .. } => 0,
@@ -190,6 +198,7 @@ fn rescan_format(scope: &RescanScope) -> u32 {
         RescanScope::Everything { .. } | RescanScope::Exceptions { .. } => 1,
         RescanScope::Incomplete => 5,
         RescanScope::Missing => 6,
+        RescanScope::Datasets => DATASETS_FORMAT,
     }
 }
 
@@ -238,10 +247,17 @@ fn alert_format(command: &AlertCommand) -> u32 {
 fn feed_format(command: &FeedCommand) -> u32 {
     match command {
         FeedCommand::Put { spec, .. } => feed_spec_format(spec),
-        FeedCommand::Update(update) => newest_used([(update.report.is_some(), FEED_DETAILS_FORMAT)]),
+        FeedCommand::Update(update) => {
+            newest_used([(update.report.is_some(), FEED_DETAILS_FORMAT), (update.uses_known_bad, KNOWN_BAD_FORMAT)])
+        }
         FeedCommand::Block { review, .. } => review_format(review.as_deref()),
         FeedCommand::Delete { .. } | FeedCommand::Approve { .. } | FeedCommand::Unblock { .. } => 0,
     }
+}
+
+fn query_format(change: &QueryChange) -> u32 {
+    let uses_known_bad = matches!(change, QueryChange::Start { query, .. } if query.uses_known_bad);
+    if uses_known_bad { KNOWN_BAD_FORMAT } else { QUERIES_FORMAT }
 }
 
 fn policy_format(change: &PolicyChange) -> u32 {

@@ -13,9 +13,10 @@ mod tenant;
 use types::{Conventions, CorpusSpec, DestinationSpec, Engine, FeedSpec};
 
 use crate::{
-    ARCHIVES_FORMAT, AUTHORS_FORMAT, CONTAINERS_FORMAT, CONVENTIONS_FORMAT, DELIVERY_FORMAT, FEED_DETAILS_FORMAT,
-    FEED_OPTIONS_FORMAT, GATES_FORMAT, HELD_REVIEW_FORMAT, HOSTS_FORMAT, HeldReview, IDENTITIES_FORMAT, INGEST_FORMAT,
-    LARGE_FILES_FORMAT, READ_BUDGET_FORMAT, SCALE_FORMAT, TRIAGE_EVENTS_FORMAT, VERDICTS_FORMAT, YARA_X_FORMAT,
+    ARCHIVES_FORMAT, AUTHORS_FORMAT, CONTAINERS_FORMAT, CONVENTIONS_FORMAT, DATASETS_FORMAT, DELIVERY_FORMAT,
+    FEED_DETAILS_FORMAT, FEED_OPTIONS_FORMAT, GATES_FORMAT, HELD_REVIEW_FORMAT, HOSTS_FORMAT, HeldReview,
+    IDENTITIES_FORMAT, INGEST_FORMAT, KNOWN_BAD_FORMAT, LARGE_FILES_FORMAT, READ_BUDGET_FORMAT, SCALE_FORMAT,
+    TRIAGE_EVENTS_FORMAT, VERDICTS_FORMAT, YARA_X_FORMAT,
 };
 
 /// Returns the newest of `formats`, or 0 if there is none.
@@ -39,14 +40,16 @@ fn corpus_spec_format(spec: &CorpusSpec) -> u32 {
         (spec.is_gated(), VERDICTS_FORMAT),
         (spec.has_collection_settings(), CONTAINERS_FORMAT),
         (spec.scans_large_files(), LARGE_FILES_FORMAT),
+        (!spec.dataset_roles.is_empty(), DATASETS_FORMAT),
     ])
 }
 
-fn version_format(engine: Engine, conventions: Conventions, author: Option<&str>) -> u32 {
+fn version_format(engine: Engine, conventions: Conventions, uses_known_bad: bool, author: Option<&str>) -> u32 {
     newest_used([
         (engine == Engine::YaraX, YARA_X_FORMAT),
         (author.is_some(), AUTHORS_FORMAT),
         (!conventions.is_default(), CONVENTIONS_FORMAT),
+        (uses_known_bad, KNOWN_BAD_FORMAT),
     ])
 }
 

@@ -8,12 +8,12 @@ use super::{
 };
 use crate::{
     ALERTS_FORMAT, ASSIGNEES_FORMAT, Alerts, BUCKET_READS_FORMAT, CELLS_FORMAT, CONTAINERS_FORMAT, Coverage,
-    DEFAULT_SEVERITY_FORMAT, DELIVERY_FORMAT, DISABLED_RULES_FORMAT, Destination, EFFECTS_FORMAT, EVIDENCE_FORMAT,
-    FEED_DETAILS_FORMAT, FORMATS_RESCAN_FORMAT, Feed, GATES_FORMAT, HOSTS_FORMAT, IDENTITIES_FORMAT,
-    LARGE_FILES_FORMAT, LIFECYCLE_FORMAT, LIVE_LANE_FORMAT, Lane, PACKED_FORMAT, PARTLY_SCANNED_FORMAT, PINS_FORMAT,
-    POLICY_FORMAT, PREDECESSORS_FORMAT, QUERIES_FORMAT, READ_BUDGET_FORMAT, RECORDS_FORMAT, REPORTS_FORMAT,
-    RETURNS_FORMAT, REUSED_FILES_FORMAT, Ruleset, SCALE_FORMAT, TALLY_AUTHORS_FORMAT, TRIAGE_EVENTS_FORMAT,
-    TRIAGE_FORMAT, Triage, UNCHANGED_FORMAT, VERDICTS_FORMAT,
+    DATASETS_FORMAT, DEFAULT_SEVERITY_FORMAT, DELIVERY_FORMAT, DISABLED_RULES_FORMAT, Destination, EFFECTS_FORMAT,
+    EVIDENCE_FORMAT, Effects, FEED_DETAILS_FORMAT, FORMATS_RESCAN_FORMAT, Feed, GATES_FORMAT, HOSTS_FORMAT,
+    IDENTITIES_FORMAT, LARGE_FILES_FORMAT, LIFECYCLE_FORMAT, LIVE_LANE_FORMAT, Lane, PACKED_FORMAT,
+    PARTLY_SCANNED_FORMAT, PINS_FORMAT, POLICY_FORMAT, PREDECESSORS_FORMAT, QUERIES_FORMAT, READ_BUDGET_FORMAT,
+    RECORDS_FORMAT, REPORTS_FORMAT, RETURNS_FORMAT, REUSED_FILES_FORMAT, ReplacementCause, Ruleset, SCALE_FORMAT,
+    TALLY_AUTHORS_FORMAT, TRIAGE_EVENTS_FORMAT, TRIAGE_FORMAT, Triage, UNCHANGED_FORMAT, VERDICTS_FORMAT,
     feed::Feeds,
     token::Tokens,
     transfer::{Contents, TenantCorpus},
@@ -33,16 +33,16 @@ impl Contents {
             self.alerts.as_deref().map_or(0, alerts_format),
             self.feeds.as_deref().map_or(0, feeds_format),
             self.policy.as_deref().map_or(0, policy_format),
-            newest_used([(self.chains.is_some(), LIFECYCLE_FORMAT), (self.effects.is_some(), EFFECTS_FORMAT)]),
+            self.effects.as_deref().map_or(0, effects_format),
+            newest_used([(self.chains.is_some(), LIFECYCLE_FORMAT)]),
         ])
     }
 }
 
 fn ruleset_format(ruleset: &Ruleset) -> u32 {
-    let versions = ruleset
-        .versions
-        .iter()
-        .map(|version| version_format(version.engine, version.conventions, version.by.as_deref()));
+    let versions = ruleset.versions.iter().map(|version| {
+        version_format(version.engine, version.conventions, version.uses_known_bad, version.by.as_deref())
+    });
     let own = newest_used([
         (ruleset.versions.iter().any(|version| version.feed.is_some()), ALERTS_FORMAT),
         (!ruleset.disabled.is_empty(), DISABLED_RULES_FORMAT),
@@ -64,6 +64,7 @@ fn corpus_format(TenantCorpus { corpus, hunts, .. }: &TenantCorpus) -> u32 {
         (corpus.discovery.tracks_first_listing(), LIVE_LANE_FORMAT),
         (corpus.verdicts.needs_gates_format(), GATES_FORMAT),
         (!corpus.entries.is_empty(), LIFECYCLE_FORMAT),
+        (corpus.datasets.is_tracked(), DATASETS_FORMAT),
     ]);
     let results = newest(hunts.values().map(|hunt| coverage_format(&hunt.coverage)));
     newest([own, corpus_spec_format(&corpus.spec), results])
@@ -84,7 +85,13 @@ fn coverage_format(coverage: &Coverage) -> u32 {
         (coverage.has_packed(), PACKED_FORMAT),
         (coverage.has_evidence(), EVIDENCE_FORMAT),
         (coverage.attempts.returned().next().is_some(), RETURNS_FORMAT),
+        (coverage.has_dataset_values(), DATASETS_FORMAT),
     ])
+}
+
+fn effects_format(effects: &Effects) -> u32 {
+    let has_checks = effects.replacements().any(|(_, replacement)| replacement.cause == ReplacementCause::Check);
+    EFFECTS_FORMAT.max(newest_used([(has_checks, DATASETS_FORMAT)]))
 }
 
 fn triage_format(triage: &Triage) -> u32 {

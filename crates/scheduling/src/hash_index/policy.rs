@@ -7,7 +7,8 @@ use crate::Corpus;
 
 /// Number of segments from which a corpus gets a hash index. Searching fewer directly takes about as many requests.
 const MIN_SEGMENTS: u32 = 32;
-/// The same for a corpus that a hash list scans. Without an index, each update takes about 3 requests per segment.
+/// The same for a corpus that has datasets, or that a hash list scans. Without an index, each update takes about 3
+/// requests per segment.
 const MIN_SEGMENTS_FOR_LISTS: u32 = 10;
 /// A run is merged with all smaller ones once it has at most this many times their rows. A billion files then have
 /// about 6 runs.
@@ -24,7 +25,7 @@ impl Corpus {
         self.segment_count() >= MIN_SEGMENTS || !self.hash_index.runs.is_empty()
     }
 
-    /// Returns whether the corpus is large enough for a hash index if a hash list scans it.
+    /// Returns whether the corpus is large enough for a hash index if it has datasets, or a hash list scans it.
     pub fn wants_hash_index_for_lists(&self) -> bool {
         self.segment_count() >= MIN_SEGMENTS_FOR_LISTS
     }
@@ -37,6 +38,11 @@ impl Corpus {
     /// Returns the uncovered segments that no job is working on.
     pub fn segments_to_cover(&self) -> RoaringBitmap {
         self.uncovered() - &self.leased - &self.index.running
+    }
+
+    /// Returns the covered segments that no job is working on, and whose identities lack nothing.
+    pub fn stably_covered(&self) -> RoaringBitmap {
+        self.hash_index.covered() - self.unidentified() - &self.leased - &self.index.running
     }
 }
 

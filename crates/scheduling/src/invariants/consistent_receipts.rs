@@ -25,7 +25,8 @@ pub(super) fn check(step: &Step<'_>) {
         let pending = corpus.segments().filter(|(ordinal, _)| segments.contains(ordinal.0));
         let pending: u64 = pending.map(|(_, segment)| u64::from(segment.files)).sum();
         assert_eq!(hunt.pending_files, pending + hunt.held_files);
-        assert_eq!(hunt.caught_up_at.is_some(), hunt.pending_files == 0 && hunt.missing_files == 0 && hunt.listed_once);
+        let is_complete = hunt.pending_files == 0 && hunt.missing_files == 0 && hunt.listed_once;
+        assert_eq!(hunt.caught_up_at.is_some(), is_complete && coverage.unchecked().is_empty());
         let mut archives = ArchiveTotals::new(coverage.opens_archives());
         let done = coverage.archives().filter(|(segment, _)| !segments.contains(segment.0));
         done.for_each(|(_, segment)| archives.merge(&segment.totals()));

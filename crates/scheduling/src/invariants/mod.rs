@@ -2,6 +2,7 @@
 //!
 //! Each invariant has its own file, and reads the state only through accessor methods.
 
+mod checked_values;
 mod consistent_receipts;
 mod exclusive_leases;
 mod fenced_tenants;
@@ -46,6 +47,7 @@ impl Invariants {
         fenced_tenants::check(step);
         no_repeated_grants::check(step);
         consistent_receipts::check(step);
+        checked_values::check(step);
         monotonic_attempts::check(step);
         stable_advances::check(step);
         stable_merges::check(step);

@@ -1,5 +1,5 @@
 //! Invariant: once a segment has been scanned with a ruleset version, it is not granted again for that version. Rescans
-//! are exempt.
+//! and released checks are exempt.
 
 use super::Step;
 use crate::{Event, Work};
@@ -15,7 +15,9 @@ pub(super) fn check(step: &Step<'_>) {
         for target in targets {
             let coverage = step.before.coverage(*corpus, target.ruleset).expect("every granted target has coverage");
             let done = coverage.done_version(*segment);
-            let is_new = done.is_none_or(|done| done < target.to) || coverage.is_marked_for_rescan(*segment);
+            let is_new = done.is_none_or(|done| done < target.to)
+                || coverage.is_marked_for_rescan(*segment)
+                || coverage.released().contains(segment.0);
             assert!(is_new, "{segment} was done at {done:?}, granted {target:?}");
             assert_eq!(done, target.from, "a delta starts from the done version");
         }

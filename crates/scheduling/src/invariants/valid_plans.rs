@@ -34,11 +34,15 @@ pub(super) fn check(step: &Step<'_>) {
                 containers: true,
                 large_files: true,
                 conventions: true,
+                dataset_values: true,
             },
         );
         planner.want_look_ups(step.after.corpora().map(|(id, _)| id).filter(|id| id.0 % 2 == 0).collect());
     } else {
-        planner.set_capabilities(session, Capabilities { containers: true, ..Capabilities::default() });
+        planner.set_capabilities(
+            session,
+            Capabilities { containers: true, dataset_values: true, ..Capabilities::default() },
+        );
     }
     let grants = planner.plan(step.after, &Reservations::default(), step.now, &free);
     if let Some(grantable) = step.grantable.filter(|_| !is_capable) {

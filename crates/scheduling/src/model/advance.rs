@@ -24,7 +24,7 @@ impl Model {
         let key = (corpus, ruleset, segment);
         self.segments.get(&(corpus, segment))?;
         let row = self.result_row(key).filter(|row| row.version == from && row.validity == Validity::Valid)?;
-        if to != self.current(ruleset) || !self.is_pending(corpus, ruleset, segment) {
+        if from == to || to != self.current(ruleset) || !self.is_pending(corpus, ruleset, segment) {
             return None;
         }
         let delta = self.unit_delta(advance)?;
@@ -49,7 +49,11 @@ impl Model {
         // The outcomes stay, and all costs are 0.
         let ScanDone { matched, findings, excepted, reasons, archives, packed, .. } = row.done.clone();
         let done = ScanDone { matched, findings, excepted, reasons, archives, packed, ..ScanDone::default() };
-        Some(ResultRow { stored_version: row.stored_version, ..ResultRow::new(to, row.lease, done) })
+        Some(ResultRow {
+            stored_version: row.stored_version,
+            values: row.values,
+            ..ResultRow::new(to, row.lease, done)
+        })
     }
 
     /// Returns the changes to the units, or `None` if the versions may differ in any other way.

@@ -19,6 +19,7 @@ impl Model {
         }
         self.changed.insert((corpus, ruleset));
         let (current, mut segments) = (self.current(ruleset), 0);
+        let leased = self.leased_rescans(corpus, ruleset);
         for (segment, wanted) in requested {
             for row in self.results.get_mut(&(corpus, ruleset, segment)).into_iter().flatten() {
                 let mut files = incomplete(&row.done);
@@ -30,15 +31,17 @@ impl Model {
                 }
             }
         }
-        vec![Event::RescanScheduled { corpus, ruleset, segments }]
+        let mut events = self.end_widened_scans(corpus, ruleset, &leased);
+        events.push(Event::RescanScheduled { corpus, ruleset, segments });
+        events
     }
 
-    /// Returns the segments that this hunt is scanning, each with its requested archive rescan, if any.
+    /// Returns the segments that this hunt is scanning, each with whether it awaits a rescan, and of which archives.
     pub(super) fn leased_rescans(
         &self,
         corpus: CorpusId,
         ruleset: RulesetId,
-    ) -> Vec<(SegmentOrdinal, Option<ArchiveRescan>)> {
+    ) -> Vec<(SegmentOrdinal, bool, Option<ArchiveRescan>)> {
         let mut rescans = Vec::new();
         for lease in self.leases.values() {
             if let Work::Scan { corpus: scanned, segment, targets } = &lease.work
@@ -46,7 +49,8 @@ impl Model {
                 && targets.iter().any(|target| target.ruleset == ruleset)
             {
                 let row = self.result_row((corpus, ruleset, *segment));
-                rescans.push((*segment, row.and_then(|row| row.archive_rescan.clone())));
+                let is_marked = row.is_some_and(|row| row.validity == Validity::PendingRescan);
+                rescans.push((*segment, is_marked, row.and_then(|row| row.archive_rescan.clone())));
             }
         }
         rescans
@@ -58,10 +62,10 @@ impl Model {
         &mut self,
         corpus: CorpusId,
         ruleset: RulesetId,
-        before: &[(SegmentOrdinal, Option<ArchiveRescan>)],
+        before: &[(SegmentOrdinal, bool, Option<ArchiveRescan>)],
     ) -> Vec<Event> {
         let changed = self.leased_rescans(corpus, ruleset).into_iter().filter(|rescan| !before.contains(rescan));
-        let widened: BTreeSet<_> = changed.map(|(segment, _)| (corpus, segment)).collect();
+        let widened: BTreeSet<_> = changed.map(|(segment, ..)| (corpus, segment)).collect();
         self.end_leases(
             |work| matches!(work, Work::Scan { corpus, segment, .. } if widened.contains(&(*corpus, *segment))),
         )

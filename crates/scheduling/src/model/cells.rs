@@ -100,6 +100,7 @@ impl Model {
             | Command::Relist { corpus }
             | Command::HashIndex { corpus, .. }
             | Command::Verdicts { corpus, .. }
+            | Command::Datasets { corpus, .. }
             | Command::ReplaceManifests { corpus, .. }
             | Command::RecordLostManifests { corpus, .. }
             | Command::RaiseArchiveFormats { corpus, .. } => of_corpus(corpus),

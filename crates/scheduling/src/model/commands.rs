@@ -55,7 +55,9 @@ impl Model {
             | Command::EnableRecovery
             | Command::EnableFormat13
             | Command::EnableFormat14
-            | Command::EnableFormat15 => Ok(Vec::new()),
+            | Command::EnableFormat15
+            | Command::EnableFormat(_) => Ok(Vec::new()),
+            Command::Datasets { corpus, command } => self.apply_datasets(corpus, command),
             Command::EnableLifecycle => {
                 self.triage.has_lifecycle = true;
                 Ok(Vec::new())
@@ -78,7 +80,18 @@ impl Model {
             }
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec),
             Command::DeleteCorpus { key } => Ok(self.delete_corpus(&key)),
-            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority: _, engine, conventions, by } => {
+            Command::PutRuleset {
+                key,
+                digest,
+                units,
+                corpora,
+                source_bytes,
+                priority: _,
+                engine,
+                conventions,
+                uses_known_bad,
+                by,
+            } => {
                 let push = Push {
                     digest,
                     units,
@@ -88,6 +101,7 @@ impl Model {
                     feed: None,
                     engine,
                     conventions,
+                    uses_known_bad,
                     by,
                 };
                 self.put_ruleset(key, push)
@@ -145,6 +159,7 @@ impl Model {
             (self.triage.is_enabled, self.alerts.is_enabled, self.is_scale_enabled) = (true, true, true);
             self.is_recovery_enabled |= format >= crate::RECOVERY_FORMAT;
             self.skips_disabled_rules |= format >= crate::DISABLED_RULES_FORMAT;
+            self.tracks_datasets |= format >= crate::DATASETS_FORMAT;
         }
         let events = events.map(|events| [events, self.update_suspensions()].concat());
         let ended = std::mem::take(&mut self.ended);
@@ -166,6 +181,9 @@ impl Model {
         if has_duplicates || spec.datasets.len() > MAX_DATASETS {
             return Err(malformed(&format!("a corpus names at most {MAX_DATASETS} datasets, each once")));
         }
+        if spec.dataset_roles.keys().any(|name| !spec.datasets.contains(name)) {
+            return Err(malformed("only the datasets of a corpus have roles"));
+        }
         spec.events.iter().try_for_each(|events| events.check(&spec.url)).map_err(|what| malformed(&what))?;
         spec.index.iter().try_for_each(|index| index.check()).map_err(|what| malformed(&what))?;
         let now = self.now;
@@ -173,7 +191,9 @@ impl Model {
             if row.spec.url != spec.url {
                 return Err(Rejection::UrlImmutable { url: spec.url });
             }
+            let old = row.spec.clone();
             self.change_spec(id, spec);
+            self.follow_datasets(id, Some(&old));
             return Ok(vec![Event::CorpusPut { corpus: id, created: false }]);
         }
         self.corpora_created += 1;
@@ -197,8 +217,10 @@ impl Model {
             identities: Default::default(),
             predecessors: Default::default(),
             releases: Default::default(),
+            datasets: Default::default(),
         };
         self.corpora.insert(id, row);
+        self.follow_datasets(id, None);
         Ok(vec![Event::CorpusPut { corpus: id, created: true }])
     }
 
@@ -236,7 +258,7 @@ impl Model {
     }
 
     pub(super) fn put_ruleset(&mut self, key: RulesetKey, push: Push) -> Result<Vec<Event>> {
-        let Push { digest, units, corpora, source_bytes, state, feed, engine, conventions, by } = push;
+        let Push { digest, units, corpora, source_bytes, state, feed, engine, conventions, uses_known_bad, by } = push;
         let mut sorted = units.clone();
         sorted.sort();
         sorted.dedup();
@@ -267,6 +289,7 @@ impl Model {
                 feed,
                 engine,
                 conventions,
+                uses_known_bad,
                 by,
             };
             self.versions.insert((id, number), VersionRow { version, units, disabled });
@@ -286,6 +309,9 @@ impl Model {
     pub(super) fn rescan(&mut self, corpus: CorpusId, ruleset: RulesetId, scope: &RescanScope) -> Vec<Event> {
         if !self.has_hunted(corpus, ruleset) {
             return Vec::new();
+        }
+        if *scope == RescanScope::Datasets {
+            return vec![self.request_check(corpus, ruleset)];
         }
         if let RescanScope::Everything { before } = scope {
             if self.results_since(corpus, ruleset) >= *before {
@@ -310,6 +336,7 @@ impl Model {
                 RescanScope::Exceptions { kinds, .. } => super::hunts::unscanned(&row.done)
                     .iter()
                     .any(|(file, it)| kinds.contains(it) && !files.contains(file)),
+                RescanScope::Datasets => false,
                 RescanScope::Everything { .. } | RescanScope::Incomplete => {
                     !row.done.excepted.is_empty() || row.done.rule_failures.files > 0 || !files.is_empty()
                 }
@@ -331,6 +358,7 @@ impl Model {
         self.changed.insert((corpus, ruleset));
         self.remember_quiet_search(corpus, ruleset);
         self.reset_at.insert((corpus, ruleset), until);
+        self.corpus_row(corpus).datasets.recorded_assumed.remove(&ruleset);
         self.first_fresh.insert((corpus, ruleset), self.next_ordinal(corpus));
         self.backdated.retain(|(c, r, _)| (*c, *r) != (corpus, ruleset));
         self.outdated.retain(|(c, r, _)| (*c, *r) != (corpus, ruleset));
@@ -400,6 +428,8 @@ impl Model {
         self.results.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
         self.attempts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
         self.reset_at.remove(&(corpus, ruleset));
+        self.corpus_row(corpus).datasets.exempt.remove(&ruleset);
+        self.corpus_row(corpus).datasets.recorded_assumed.remove(&ruleset);
         self.opens_archives.remove(&(corpus, ruleset));
         self.archive_formats.remove(&(corpus, ruleset));
         self.first_fresh.remove(&(corpus, ruleset));
@@ -623,6 +653,9 @@ impl Model {
         let level = IdentityLevel(stored.identities.get(&segment).copied().unwrap_or_default());
         let skips_identities = level.contains(stored.spec.identity_level());
         for target in targets {
+            if target.to != self.current(target.ruleset) && self.is_check((corpus, target.ruleset, segment), target) {
+                continue;
+            }
             let of_target = |result: &&RulesetResult| result.ruleset == target.ruleset && result.to == target.to;
             let outcomes: Vec<_> = results.iter().filter(of_target).map(|result| &result.outcome).collect();
             events.extend(match outcomes.as_slice() {
@@ -644,6 +677,7 @@ impl Model {
                         {
                             (row.stored_version, row.lease) = (kept.version, kept.lease);
                         }
+                        row.values = self.scanned_values(key, target, id, done.values);
                         self.commit_result(corpus, segment, target.ruleset, row)
                     }
                     Some(what) => {
@@ -698,6 +732,8 @@ impl Model {
     ) -> Vec<Event> {
         let (key, version) = ((corpus, ruleset, segment), row.version);
         row.lacks_rules = self.withholds(key, version);
+        row.values = self.unless_exempt(corpus, ruleset, version, row.values);
+        row.values.is_released &= row.values.is_unchecked;
         self.attempts.remove(&key);
         self.backdated.remove(&key);
         self.outdated.remove(&key);
@@ -735,6 +771,9 @@ impl Model {
     }
 
     fn abandon(&mut self, lease: LeaseId, corpus: CorpusId, segment: SegmentOrdinal, target: Target) -> Vec<Event> {
+        if self.is_check((corpus, target.ruleset, segment), target) {
+            return vec![self.abandon_check((corpus, target.ruleset, segment), target)];
+        }
         let previous = self.result_row((corpus, target.ruleset, segment));
         let previous = previous.filter(|row| row.validity == Validity::PendingRescan && row.version == target.to);
         if let Some(previous) = previous {
@@ -745,11 +784,12 @@ impl Model {
                 reused_files: 0,
                 ..previous.done.clone()
             };
-            let &ResultRow { is_abandoned, findings_version, stored_version, .. } = previous;
+            let &ResultRow { is_abandoned, findings_version, stored_version, values, .. } = previous;
             let row = ResultRow {
                 is_abandoned,
                 findings_version,
                 stored_version,
+                values,
                 ..ResultRow::new(target.to, previous.lease, done)
             };
             return self.commit_result(corpus, segment, target.ruleset, row);

@@ -12,6 +12,7 @@ use super::{
     Model,
     alerts::history_rows,
     cells::CellRows,
+    datasets::{DatasetRows, ValuesRow},
     discovery::DiscoveryRow,
     expiry::expiry_rows,
     indexes::{IndexRows, identity_rows},
@@ -214,6 +215,9 @@ impl Model {
         let releases = state.corpora().map(|(id, corpus)| (id, Vec::from_iter(corpus.verdicts.releases().keys())));
         let rows = self.corpora.iter().map(|(id, row)| (*id, Vec::from_iter(&row.releases)));
         differences.compare_all("releases of corpus", releases, rows);
+        let datasets: BTreeMap<_, _> = state.corpora().map(|(id, _)| (id, DatasetRows::of(state, id))).collect();
+        let rows = self.corpora.iter().map(|(id, row)| (id, &row.datasets));
+        differences.compare_all("datasets of corpus", datasets.iter(), rows);
         differences.compare_all("approval", state.approvals(), self.approvals.iter());
         let clearances = state.corpora().map(|(id, _)| (id, state.clearance(id).cloned()));
         differences.compare_all("clearance", clearances, self.corpora.keys().map(|id| (*id, self.clearance(*id))));
@@ -341,6 +345,11 @@ impl Model {
                         format_args!("lack of withheld rules {key:?}"),
                         &coverage.lacks_rules(segment),
                         &result.is_some_and(|row| row.lacks_rules),
+                    );
+                    differences.compare(
+                        format_args!("dataset values {key:?}"),
+                        &ValuesRow::of(coverage, segment),
+                        &self.values_row(key),
                     );
                     differences.compare(
                         format_args!("outdated {key:?}"),

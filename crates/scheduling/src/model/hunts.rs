@@ -24,7 +24,13 @@ impl Model {
         for (segment, row) in self.results_of(key) {
             totals.add(row, &self.segments[&(corpus_id, segment)]);
         }
-        let caught_up_at = if missing_files + totals.held_files == 0 { hunt.caught_up_at } else { None };
+        let is_current = number == self.current(ruleset_id);
+        let values: Vec<_> = if is_current { self.values_rows(corpus_id, ruleset_id).collect() } else { Vec::new() };
+        let unchecked_segments = values.iter().filter(|row| row.is_unchecked).count() as u64;
+        let has_assumed_values = values.iter().any(|row| row.is_assumed())
+            || (is_current && corpus.datasets.recorded_assumed.contains(&ruleset_id));
+        let caught_up_at =
+            if missing_files + totals.held_files + unchecked_segments == 0 { hunt.caught_up_at } else { None };
         let state = if number != self.current(ruleset_id) {
             HuntState::Superseded
         } else if ruleset.state == RulesetState::Paused {
@@ -88,6 +94,8 @@ impl Model {
             started_at: hunt.started_at,
             caught_up_at,
             missing_files,
+            unchecked_segments,
+            has_assumed_values,
             results_since: self.results_since(corpus_id, ruleset_id),
         }
     }

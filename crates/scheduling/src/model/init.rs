@@ -8,6 +8,7 @@ use super::{
     access::AccessTables,
     alerts::AlertTables,
     cells::CellRows,
+    datasets::{DatasetRows, ValuesRow},
     discovery::DiscoveryRow,
     expiry::expiry_rows,
     indexes::{IndexRows, identity_rows},
@@ -47,7 +48,7 @@ impl Model {
             model.expiry.extend(expiry_rows(corpus).map(|(segment, row)| ((id, segment), row)));
             let backoffs = corpus.compaction.backoffs.iter();
             model.merge_backoffs.extend(backoffs.map(|(segment, it)| ((id, *segment), (it.failures, it.until))));
-            model.corpora.insert(id, corpus_row(corpus));
+            model.corpora.insert(id, corpus_row(corpus, DatasetRows::of(state, id)));
             model.is_curated.extend(state.clearance(id).map(|clearance| (id, *clearance == Clearance::Curated)));
             model.suspended.extend(state.is_suspended(id).then_some(id));
             for (ruleset, coverage) in state.coverage_of(id) {
@@ -97,6 +98,7 @@ impl Model {
         model.is_scale_enabled = state.format() >= SCALE_FORMAT;
         model.is_recovery_enabled = state.format() >= crate::RECOVERY_FORMAT;
         model.skips_disabled_rules = state.format() >= crate::DISABLED_RULES_FORMAT;
+        model.tracks_datasets = state.format() >= crate::DATASETS_FORMAT;
         model.cell = CellRows::from_state(state);
         model.triage = TriageTables::from_state(state);
         model.alerts = AlertTables::from_state(state);
@@ -107,7 +109,7 @@ impl Model {
     }
 }
 
-fn corpus_row(corpus: &Corpus) -> CorpusRow {
+fn corpus_row(corpus: &Corpus, datasets: DatasetRows) -> CorpusRow {
     let listing = &corpus.listing;
     CorpusRow {
         key: corpus.key.clone(),
@@ -128,6 +130,7 @@ fn corpus_row(corpus: &Corpus) -> CorpusRow {
         identities: identity_rows(corpus),
         predecessors: PredecessorRows::of(corpus),
         releases: corpus.verdicts.releases().keys().copied().collect(),
+        datasets,
     }
 }
 
@@ -163,6 +166,7 @@ fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVers
         is_abandoned: coverage.abandon_reason(segment).is_some(),
         lacks_rules: coverage.lacks_rules(segment),
         is_in_totals: version != current,
+        values: ValuesRow::of(coverage, segment),
         ..ResultRow::new(version, lease, done)
     })
 }

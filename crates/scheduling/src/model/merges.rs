@@ -10,7 +10,7 @@ use super::{
     Model, ResultRow, SegmentKey, Validity,
     commands::{count, malformed},
 };
-use crate::{CompactionResult, Event, IndexReport, MergedResult, Reasons, Rejection, ScanDone, Work};
+use crate::{CompactionResult, Event, IndexReport, MergedResult, Reasons, Rejection, ScanDone, ValuesRef, Work};
 
 /// A planned merge: its source segments, and the files that it keeps.
 pub(super) struct Merge {
@@ -88,7 +88,13 @@ impl Model {
             None => self.findings_object(key).is_none(),
         };
         let progress: BTreeSet<_> = keys()
-            .map(|key| (self.result_row(key).map(|row| (row.version, row.lacks_rules)), self.is_fresh(key)))
+            .map(|key| {
+                (
+                    self.result_row(key)
+                        .map(|row| (row.version, row.lacks_rules, row.values.is_assumed(), row.values.is_unknown())),
+                    self.is_fresh(key),
+                )
+            })
             .collect();
         progress.len() == 1 && keys().all(|key| is_settled(key) && !self.alerts.history.contains_key(&key))
     }
@@ -225,7 +231,7 @@ impl Model {
     }
 
     fn merged_row(&self, lease: LeaseId, merge: &Merge, reported: MergedResult) -> Option<ResultRow> {
-        let MergedResult { ruleset, matched, findings, rule_failures } = reported;
+        let MergedResult { ruleset, matched, findings, rule_failures, values } = reported;
         let sum = self.concatenate(merge, ruleset)?;
         let &ResultRow { version, lacks_rules, .. } = self.result_row((merge.corpus, ruleset, merge.sources[0]))?;
         let clean = merge.files() - matched - count(sum.excepted.iter());
@@ -233,6 +239,7 @@ impl Model {
         let done = ScanDone { matched, findings, rule_failures, index_excluded: sum.index_excluded.min(clean), ..sum };
         Some(ResultRow {
             lacks_rules,
+            values: self.merged_values(merge, ruleset, ValuesRef { version, lease }, values),
             is_in_totals: version != self.current(ruleset),
             ..ResultRow::new(version, lease, done)
         })

@@ -16,6 +16,7 @@ mod budget;
 mod cells;
 mod commands;
 mod compare;
+mod datasets;
 mod disabled;
 mod discovery;
 mod effects;
@@ -77,6 +78,7 @@ pub(crate) struct CorpusRow {
     identities: BTreeMap<SegmentOrdinal, u32>,
     predecessors: predecessors::PredecessorRows,
     releases: BTreeSet<Digest>,
+    datasets: datasets::DatasetRows,
 }
 
 pub(crate) struct RulesetRow {
@@ -144,6 +146,7 @@ struct ResultRow {
     lacks_rules: bool,
     /// Whether this result is already counted in [`HuntRow::before`]. This can be true only for a superseded hunt.
     is_in_totals: bool,
+    values: datasets::ValuesRow,
 }
 
 impl ResultRow {
@@ -160,6 +163,7 @@ impl ResultRow {
             is_abandoned: false,
             lacks_rules: false,
             is_in_totals: false,
+            values: datasets::ValuesRow::default(),
         }
     }
 }
@@ -257,6 +261,8 @@ pub struct Model {
     is_recovery_enabled: bool,
     /// Whether the log has used [`crate::DISABLED_RULES_FORMAT`].
     skips_disabled_rules: bool,
+    /// Whether the log has used [`crate::DATASETS_FORMAT`].
+    tracks_datasets: bool,
     cell: cells::CellRows,
     triage: triage::TriageTables,
     alerts: alerts::AlertTables,
@@ -359,12 +365,12 @@ impl Model {
         self.rulesets[&ruleset].state == RulesetState::Active && self.selects(ruleset, corpus)
     }
 
-    /// Returns whether the segment still needs to be scanned with the current version of an active ruleset. A leased
-    /// segment can still be pending.
+    /// Returns whether the segment still needs to be scanned with the current version of an active ruleset, or has a
+    /// released check. A leased segment can still be pending.
     pub(crate) fn is_pending(&self, corpus: CorpusId, ruleset: RulesetId, segment: SegmentOrdinal) -> bool {
         let done_segments = self.result_row((corpus, ruleset, segment)).filter(|row| row.validity == Validity::Valid);
         self.hunts_in(ruleset, corpus)
-            && done_segments.map(|row| row.version) != Some(self.current(ruleset))
+            && done_segments.is_none_or(|row| row.version != self.current(ruleset) || row.values.is_released)
             && !self.awaits_plan((corpus, ruleset, segment))
     }
 

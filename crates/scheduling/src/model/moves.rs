@@ -116,7 +116,9 @@ impl Model {
         let leases = with_findings.map(|row| row.lease).chain(queued.chain(replaced).map(|object| object.lease));
         let pinned = new.triage.tenants.values().flat_map(|rows| rows.pins.values()).map(|pin| pin.lease);
         let compared = copy.0.objects_of_effects().map(|object| object.lease);
-        let above_findings = leases.chain(pinned).chain(compared).map(|lease| lease.index + 1).max().unwrap_or(0);
+        let values = new.results.values().flatten().filter_map(|row| row.values.object()).map(|object| object.lease);
+        let above_findings =
+            leases.chain(values).chain(pinned).chain(compared).map(|lease| lease.index + 1).max().unwrap_or(0);
         self.cell.lease_offset = self.cell.lease_offset.max(lease_floor).max(above_findings);
         let events = new.corpora.keys().map(|corpus| Event::CorpusPut { corpus: *corpus, created: true }).collect();
         (self.corpora_created, self.rulesets_created) = (new.corpora_created, new.rulesets_created);

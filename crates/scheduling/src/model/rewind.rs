@@ -35,6 +35,7 @@ impl Model {
         for row in self.corpora.values_mut() {
             times.extend([&mut row.created_at, &mut row.due_at, &mut row.discovery.look_up_backoff.until]);
             times.extend(&mut row.last_done_at);
+            times.extend(row.datasets.versions.times());
             times.extend(row.discovery.ranges.values_mut().map(|range| &mut range.backoff.until));
             times.extend(row.index.backoffs.values_mut().map(|backoff| &mut backoff.until));
         }

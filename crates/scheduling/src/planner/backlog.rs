@@ -147,8 +147,13 @@ impl CorpusBacklog {
             }
             let is_weak = ruleset.priority != Priority::Urgent && selectivity.is_weak(id, ruleset_id, version);
             pending.weak.extend(is_weak.then_some(ruleset_id));
-            *pending.class_mut(WorkClass::Background) |= &segments & coverage.outdated();
-            segments -= coverage.outdated();
+            let mut background = coverage.released_for_recording();
+            if !background.is_empty() {
+                background -= coverage.pending(version, corpus);
+            }
+            background |= coverage.outdated();
+            *pending.class_mut(WorkClass::Background) |= &segments & &background;
+            segments -= background;
             let fresh = coverage.fresh(&segments) - &*corpus.discovery.first_listed;
             all_fresh |= &fresh;
             if let Some(end) = ruleset.head_start_until().filter(|end| now < *end) {

@@ -32,11 +32,14 @@ pub struct Capabilities {
     pub large_files: bool,
     /// Whether the worker can read and run ruleset versions with THOR's conventions.
     pub conventions: bool,
+    /// Whether the worker knows `known_bad` and the roles of datasets, and records the values that rules saw.
+    pub dataset_values: bool,
 }
 
 impl Capabilities {
     pub(super) fn rule_support(&self) -> RuleSupport {
         match (self.yara_x, self.conventions) {
+            (true, true) if self.dataset_values => RuleSupport::KnownBad,
             (true, true) => RuleSupport::Conventions,
             (true, false) => RuleSupport::YaraX,
             (false, _) => RuleSupport::Libyara,

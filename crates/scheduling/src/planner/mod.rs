@@ -9,6 +9,7 @@ mod archive_formats;
 mod backfill;
 mod backlog;
 mod capabilities;
+mod dataset_values;
 mod datasets;
 mod dedicated;
 mod due;
@@ -227,6 +228,7 @@ impl Planner {
                     && !fleet.misses_containers(session, corpus, work)
                     && archive_formats.can_run(session, corpus, work)
                     && !dataset_waits.holds(session, id, work)
+                    && (fleet.of(session).dataset_values || !dataset_values::is_needed(state, id, work))
                     && !hangs.blocks(now, session, id, work)
                     && match work {
                         Some(work) => fleet.can_run(session, corpus, work),
@@ -397,6 +399,7 @@ impl Planner {
             | Event::CompactionFailed { .. }
             | Event::AttemptFailed { .. }
             | Event::RescanScheduled { .. }
+            | Event::DatasetsUpdated { .. }
             | Event::TenancyChanged { .. }
             | Event::HuntDeleted { .. } => self.backlog = None,
             Event::SessionOpened { .. }

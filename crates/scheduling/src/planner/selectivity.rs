@@ -50,6 +50,9 @@ impl Selectivity {
             // Skip results with an index report. Such a job wrote the index or found it unusable, so it scanned without
             // an index.
             let AttemptResult::Done(done @ crate::ScanDone { index: None, .. }) = &result.outcome else { continue };
+            if done.values.is_some_and(|values| values.is_checked) {
+                continue; // a check reads few files, whatever the index excludes
+            }
             let sample = self.0.entry((*id, result.ruleset)).or_default();
             if sample.version != result.to {
                 *sample = Sample { version: result.to, ..Sample::default() };

@@ -33,10 +33,13 @@ impl StallDetector {
             }
             for (ruleset, version, coverage) in state.active_hunts(id) {
                 // A segment that another job holds cannot be granted, and that job has its own clock.
-                if !scanning.contains(&(id, ruleset))
-                    && !coverage.has_no_pending(version, corpus)
-                    && !coverage.runnable(version, corpus).is_subset(&corpus.leased)
-                {
+                let has_jobs = || {
+                    !coverage.has_no_pending(version, corpus)
+                        && !coverage.runnable(version, corpus).is_subset(&corpus.leased)
+                };
+                // Checks are due even while the leader holds them back, for example during an outage of a dataset.
+                let awaits_round = || coverage.can_release(version) && !coverage.is_checking(version);
+                if !scanning.contains(&(id, ruleset)) && (has_jobs() || awaits_round()) {
                     due.insert((id, Subject::Hunt(ruleset)));
                 }
             }

@@ -11,6 +11,13 @@ use crate::{Event, Rejection, ScanDone, Work, coverage::ArchiveRescan};
 /// that setting. The text is stored in the replicated state, so it must not change.
 pub(super) const WRONG_SETTING: &str = "the worker did not follow the corpus's archive setting; upgrade the worker";
 
+/// The rescan that the segment of a running scan awaits.
+#[derive(PartialEq, Eq)]
+pub(super) struct AwaitedRescan {
+    is_marked: bool,
+    archives: Option<ArchiveRescan>,
+}
+
 impl State {
     pub(super) fn rescan_archives(
         &mut self,
@@ -19,6 +26,7 @@ impl State {
         requested: &[(SegmentOrdinal, Vec<FileOrdinal>)],
         events: &mut Vec<Event>,
     ) {
+        let running = self.running_scans((corpus, ruleset));
         let (Some(stored), Some(version), Some(coverage)) = (
             self.corpora.get(&corpus),
             self.rulesets.get(&ruleset).map(|ruleset| ruleset.current().number),
@@ -28,29 +36,31 @@ impl State {
         };
         let segments = coverage.rescan_archives(requested, version, stored);
         coverage.update_progress(version, stored, self.now);
+        self.end_widened_scans((corpus, ruleset), &running, events);
         events.push(Event::RescanScheduled { corpus, ruleset, segments });
     }
 
-    /// Returns a hunt's running scans, each with the archives that it rescans.
-    pub(super) fn running_scans(&self, hunt: (CorpusId, RulesetId)) -> BTreeMap<LeaseId, Option<ArchiveRescan>> {
+    /// Returns a hunt's running scans, each with the rescan that its segment awaits.
+    pub(super) fn running_scans(&self, hunt: (CorpusId, RulesetId)) -> BTreeMap<LeaseId, AwaitedRescan> {
         let Some(coverage) = self.coverage(hunt.0, hunt.1) else { return BTreeMap::new() };
         let scans = self.leases().filter_map(|(id, lease)| match &lease.work {
             Work::Scan { corpus, segment, targets } if targets.iter().any(|it| (*corpus, it.ruleset) == hunt) => {
-                Some((id, coverage.archive_rescan_of(*segment).cloned()))
+                let archives = coverage.archive_rescan_of(*segment).cloned();
+                Some((id, AwaitedRescan { is_marked: coverage.is_marked_for_rescan(*segment), archives }))
             }
             _ => None,
         });
         scans.collect()
     }
 
-    /// Cancels the hunt's running scans if files were added to their archive rescan. The worker does not know about
-    /// those files, so its result would wrongly mark them as rescanned.
+    /// Cancels the hunt's running scans if files were added to their archive rescan, or if a check's segment now awaits
+    /// a rescan. The worker does not know about those files, so its result would wrongly mark them as rescanned.
     ///
     /// `before` is the result of `running_scans` from before the files were added.
     pub(super) fn end_widened_scans(
         &mut self,
         hunt: (CorpusId, RulesetId),
-        before: &BTreeMap<LeaseId, Option<ArchiveRescan>>,
+        before: &BTreeMap<LeaseId, AwaitedRescan>,
         events: &mut Vec<Event>,
     ) {
         for (lease, rescan) in self.running_scans(hunt) {

@@ -108,6 +108,7 @@ impl State {
             | Command::Relist { corpus }
             | Command::HashIndex { corpus, .. }
             | Command::Verdicts { corpus, .. }
+            | Command::Datasets { corpus, .. }
             | Command::ReplaceManifests { corpus, .. }
             | Command::RecordLostManifests { corpus, .. }
             | Command::RaiseArchiveFormats { corpus, .. } => self.owner_of(*corpus),
@@ -149,6 +150,7 @@ impl State {
             | Command::EnableFormat13
             | Command::EnableFormat14
             | Command::EnableFormat15
+            | Command::EnableFormat(_)
             | Command::EnableLifecycle
             | Command::Rewind { .. }
             | Command::Cell(

@@ -9,6 +9,7 @@ mod audit;
 mod budget;
 mod cell;
 mod compaction;
+mod datasets;
 mod disabled;
 mod discovery;
 mod effects;
@@ -182,7 +183,18 @@ impl State {
                 self.delete_corpus(&key, &mut events);
                 Ok(())
             }
-            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine, conventions, by } => {
+            Command::PutRuleset {
+                key,
+                digest,
+                units,
+                corpora,
+                source_bytes,
+                priority,
+                engine,
+                conventions,
+                uses_known_bad,
+                by,
+            } => {
                 let push = Push {
                     digest,
                     units,
@@ -192,6 +204,7 @@ impl State {
                     feed: None,
                     engine,
                     conventions,
+                    uses_known_bad,
                     by,
                 };
                 self.put_ruleset(&key, push, &mut events).map(|id| self.set_priority(id, priority))
@@ -215,6 +228,7 @@ impl State {
             Command::Access(command) => self.apply_access(command),
             Command::Alerts(command) => self.apply_alert(stamp, command, &mut events),
             Command::Feeds(command) => self.apply_feed(stamp, command, &mut events),
+            Command::Datasets { corpus, command } => self.apply_datasets(corpus, command, &mut events),
             Command::Relist { corpus } => self.relist(corpus),
             Command::HashIndex { corpus, command } => self.apply_to_hash_index(corpus, command),
             Command::Verdicts { corpus, command } => self.apply_verdicts(stamp, corpus, command),
@@ -229,7 +243,8 @@ impl State {
             | Command::EnableRecovery
             | Command::EnableFormat13
             | Command::EnableFormat14
-            | Command::EnableFormat15 => Ok(()),
+            | Command::EnableFormat15
+            | Command::EnableFormat(_) => Ok(()),
             Command::EnableLifecycle => {
                 self.has_lifecycle = true;
                 Ok(())
@@ -397,13 +412,18 @@ impl State {
         if distinct != spec.datasets.len() || distinct > MAX_DATASETS {
             return Err(malformed(format!("a corpus names at most {MAX_DATASETS} datasets, each once")));
         }
+        if !spec.dataset_roles.keys().all(|name| spec.datasets.contains(name)) {
+            return Err(malformed("only the datasets of a corpus have roles".to_owned()));
+        }
         discovery::check_spec(&spec)?;
         if let Some(id) = self.corpus_id(&key) {
             let corpus = self.corpora.get_mut(&id).ok_or(Rejection::UnknownCorpus)?;
             if corpus.spec.url != spec.url {
                 return Err(Rejection::UrlImmutable { url: spec.url });
             }
+            let before = corpus.spec.clone();
             Arc::make_mut(corpus).set_spec(spec, self.now);
+            self.follow_dataset_settings(id, Some(&before));
             self.record_gating_versions(id);
             events.push(Event::CorpusPut { corpus: id, created: false });
             return Ok(());
@@ -411,6 +431,7 @@ impl State {
         let id = CorpusId(next_id(self.last_ids().1)?);
         self.corpus_ids.insert(key.clone(), id);
         self.corpora.insert(id, Arc::new(Corpus::new(key, spec, self.now)));
+        self.follow_dataset_settings(id, None);
         self.open_coverage();
         self.record_gating_versions(id);
         events.push(Event::CorpusPut { corpus: id, created: true });

@@ -267,7 +267,9 @@ impl State {
         let findings = copy.0.corpora.iter().flat_map(|it| it.hunts.values()).flat_map(|it| it.coverage.findings());
         let queued = copy.0.alerts.iter().flat_map(|alerts| alerts.objects()).map(|(.., object)| object.lease);
         let pinned = copy.0.pins().chain(copy.0.objects_of_effects()).map(|pin| pin.lease);
-        let leases = findings.map(|(_, found)| found.lease).chain(queued).chain(pinned);
+        let hunts = copy.0.corpora.iter().flat_map(|corpus| corpus.hunts.values());
+        let values = hunts.flat_map(|hunt| hunt.coverage.values_objects()).map(|(_, object)| object.lease);
+        let leases = findings.map(|(_, found)| found.lease).chain(values).chain(queued).chain(pinned);
         let floor = leases.map(|lease| lease.index + 1).fold(lease_floor, u64::max);
         // Do not subtract the current log index from the floor. This cell may be restored from a backup and activate
         // the tenant again. It must then still avoid the lease IDs that it granted before the restore.

@@ -40,9 +40,14 @@ impl State {
         let object = if done.unchanged { coverage.findings_of(segment).copied() } else { Some(written) };
         let after = object.filter(|object| object.findings > 0).map(|object| results.pin(segment, object));
 
-        let counts_gains = self.predates(ruleset, version, corpus, coverage, segment);
+        let is_check = coverage.is_check(segment, &target);
+        let counts_gains = !is_check && self.predates(ruleset, version, corpus, coverage, segment);
         let is_new_version = coverage.findings_version(segment).is_some_and(|earlier| earlier < version);
-        let cause = ReplacementCause::Scan { version, is_new_version, counts_gains };
+        let cause = if is_check {
+            ReplacementCause::Check
+        } else {
+            ReplacementCause::Scan { version, is_new_version, counts_gains }
+        };
         let scan = results.replacement(segment, cause, after.clone());
         let awaits_returns = self.effects(&key.tenant).is_some_and(|effects| effects.awaits_returns(&key.name));
         let must_compare = scan.before != scan.after && (scan.before.is_some() || awaits_returns);

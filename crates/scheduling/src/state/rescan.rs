@@ -83,6 +83,11 @@ impl State {
     pub(super) fn rescan(&mut self, hunts: &[(CorpusId, RulesetId)], scope: &RescanScope, events: &mut Vec<Event>) {
         for (corpus, ruleset) in hunts.iter().copied() {
             let Some(coverage) = self.coverage(corpus, ruleset) else { continue };
+            if *scope == RescanScope::Datasets {
+                let segments = self.request_check(corpus, ruleset);
+                events.push(Event::RescanScheduled { corpus, ruleset, segments });
+                continue;
+            }
             if let RescanScope::Everything { before } = scope {
                 if coverage.results_since() >= *before {
                     continue;
@@ -110,6 +115,7 @@ impl State {
                     coverage.rescan_excepted(version, stored, kinds)
                 }
                 RescanScope::Missing => coverage.rescan_missing(version, stored),
+                RescanScope::Datasets => 0, // handled above
                 RescanScope::Incomplete => {
                     coverage.record_rescan(false);
                     coverage.rescan_incomplete(version, stored)

@@ -70,5 +70,6 @@ impl Corpus {
         self.entries.arrivals.visit_times(visit);
         self.gone_times.visit_times(visit);
         self.verdicts.times().for_each(visit);
+        self.datasets.times().for_each(visit);
     }
 }

@@ -41,6 +41,12 @@ impl State {
         events.reserve(targets.len());
         results.sort_by_key(|result| (result.ruleset, result.to));
         for target in targets {
+            // The receipt of a superseded version does not change any more. The segment keeps its place in the round.
+            let is_superseded =
+                self.ruleset(target.ruleset).is_some_and(|ruleset| ruleset.current().number != target.to);
+            if is_superseded && self.is_check(corpus, segment, &target) {
+                continue;
+            }
             let wanted = (target.ruleset, target.to);
             let first = results.partition_point(|result| (result.ruleset, result.to) < wanted);
             let mut matching = results[first..].iter().take_while(|result| (result.ruleset, result.to) == wanted);
@@ -87,6 +93,7 @@ impl State {
                         plan.skips_identities = was_identified && self.has_shown(corpus, target.ruleset, segment);
                         self.queue_alerts(lease, corpus, segment, target, done, plan);
                         self.record_scanned_identities(corpus, segment, done);
+                        self.record_values(lease, corpus, segment, target, done);
                         self.finish(lease, corpus, segment, target, done, events);
                     }
                     Err(what) => {
@@ -157,8 +164,8 @@ impl State {
     }
 
     /// Gives up scanning a segment with one ruleset version. Records every file as an exception, so that no file counts
-    /// as clean. If the segment already has a result for this version, cancels the rescan and keeps that result
-    /// instead.
+    /// as clean. If the segment already has a result for this version, cancels the rescan or the check and keeps that
+    /// result instead.
     ///
     /// From log format 12, the segment keeps its earlier findings. No scan could find those of deleted files again.
     pub(super) fn abandon(
@@ -172,7 +179,11 @@ impl State {
         let Some(descriptor) = self.corpus(corpus).and_then(|corpus| corpus.segment(segment)).copied() else {
             return;
         };
-        if self.cancel_rescan(corpus, segment, target) {
+        let is_check = self.is_check(corpus, segment, &target);
+        if is_check && let Some(coverage) = self.coverage_mut(corpus, target.ruleset) {
+            coverage.abandon_check(segment);
+        }
+        if is_check || self.cancel_rescan(corpus, segment, target) {
             events.push(Event::SegmentDone { corpus, segment, ruleset: target.ruleset, version: target.to });
             return;
         }

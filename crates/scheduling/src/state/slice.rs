@@ -59,6 +59,7 @@ fn slice_corpus(id: CorpusId, whole: &Corpus, slice: Slice) -> Corpus {
     let mut corpus = Corpus::new(whole.key.clone(), whole.spec.clone(), whole.created_at);
     corpus.listing = whole.listing.clone();
     corpus.archive_formats = whole.archive_formats;
+    corpus.datasets = whole.datasets.without_counts();
     corpus.discovery = slice_discovery(id, &whole.discovery, slice);
     corpus.index.running = slice_bits(id, &whole.index.running, slice);
     corpus.leased = slice_bits(id, &whole.leased, slice);

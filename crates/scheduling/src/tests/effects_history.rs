@@ -116,7 +116,7 @@ fn difference(replacement: &Replacement, rng: &mut Rng) -> Option<Difference> {
 
 fn reason(cause: &ReplacementCause, rng: &mut Rng) -> EventReason {
     match cause {
-        ReplacementCause::Scan { is_new_version: false, .. } => EventReason::NoLongerMatches,
+        ReplacementCause::Scan { is_new_version: false, .. } | ReplacementCause::Check => EventReason::NoLongerMatches,
         ReplacementCause::Scan { .. } | ReplacementCause::Touch { .. } => {
             rng.pick(&[EventReason::RuleChanged, EventReason::RuleChanged, EventReason::RuleRemoved])
         }

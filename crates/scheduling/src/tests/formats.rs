@@ -17,11 +17,11 @@ use super::harness::{
 };
 use crate::{
     AccessCommand, Advance, AlertCommand, ApprovalCommand, AttemptResult, Author, BucketReads, BudgetChange,
-    BudgetCommand, CellCommand, Command, CompactionCommand, EffectsChange, EffectsCommand, FeedCommand, Grant,
-    HashIndexCommand, IndexReport, IndexResult, ListingResult, NEWEST_FORMAT, PinFindings, PolicyChange, PolicyCommand,
-    QueryChange, QueryCommand, Reasons, ReportChange, ReportCommand, ReportRecord, RescanScope, ReturnedJobs,
-    RulesetResult, RulesetState, ScanDone, SetTriage, Share, TriageState, UnitChanges, UpdateTriage, VerdictCommand,
-    Work,
+    BudgetCommand, CellCommand, Command, CompactionCommand, CompactionResult, DatasetCommand, EffectsChange,
+    EffectsCommand, FeedCommand, Grant, HashIndexCommand, IndexReport, IndexResult, ListingResult, MergedResult,
+    NEWEST_FORMAT, PinFindings, PolicyChange, PolicyCommand, QueryChange, QueryCommand, Reasons, ReportChange,
+    ReportCommand, ReportRecord, RescanScope, ReturnedJobs, RulesetResult, RulesetState, ScanDone, SetTriage, Share,
+    TriageState, UnitChanges, UpdateTriage, ValuesObject, ValuesResult, VerdictCommand, Work,
 };
 
 const CORPUS: CorpusId = CorpusId(1);
@@ -46,6 +46,7 @@ fn corpus_specs() -> Vec<(u32, CorpusSpec)> {
         (13, CorpusSpec { gating_rulesets: vec!["rules".parse().unwrap()], all_hashes: true, ..plain() }),
         (14, archives(1, false)),
         (15, archives(1, true)),
+        (16, CorpusSpec { dataset_roles: [("known".parse().unwrap(), types::DatasetRole::Good)].into(), ..plain() }),
     ]
 }
 
@@ -78,6 +79,7 @@ fn scan_results() -> Vec<(u32, ScanDone)> {
         (14, archives(1, None)),
         (15, archives(0, Some(types::EvidenceBytes::default()))),
         (15, ScanDone { packed: [(file, 1)].into(), unchanged: true, ..plain() }),
+        (16, ScanDone { values: Some(ValuesResult::default()), ..plain() }),
     ]
 }
 
@@ -99,6 +101,13 @@ fn corpus_and_result_commands() -> Vec<(u32, Command)> {
         commands.push((format.max(4), Command::SettleCompact { lease: LEASE, outcome, others: Vec::new() }));
     }
     commands
+}
+
+fn merged(values: ValuesObject) -> Command {
+    let segment = types::SegmentDescriptor { manifest: Digest::of(b"merged"), files: 1, bytes: 1 };
+    let results = vec![MergedResult { values, ..MergedResult::empty(RULESET) }];
+    let result = CompactionResult::Done { segment, results, index_format: 0, identity_level: None };
+    Command::Compaction(CompactionCommand::Settle { lease: LEASE, result })
 }
 
 fn job_commands() -> Vec<(u32, Command)> {
@@ -126,6 +135,10 @@ fn job_commands() -> Vec<(u32, Command)> {
         (1, rescan(RescanScope::Everything { before: Timestamp(1) })),
         (5, rescan(RescanScope::Incomplete)),
         (6, rescan(RescanScope::Missing)),
+        (16, rescan(RescanScope::Datasets)),
+        (16, Command::Datasets { corpus: CORPUS, command: DatasetCommand::Withdraw { rulesets: vec![RULESET] } }),
+        (11, merged(ValuesObject::Unrecorded)),
+        (16, merged(ValuesObject::Empty)),
         (7, Command::RescanArchives { corpus: CORPUS, ruleset: RULESET, segments: vec![] }),
         (12, Command::RaiseArchiveFormats { corpus: CORPUS, version: 2 }),
         (11, Command::Relist { corpus: CORPUS }),
@@ -247,6 +260,22 @@ fn commands_have_their_released_formats() {
     for (format, command) in examples() {
         assert_eq!(command.format(), format, "{command:?}");
     }
+}
+
+#[test]
+fn results_without_dataset_values_have_their_earlier_formats() {
+    let mut results = examples();
+    results.retain(|(_, command)| matches!(command, Command::SettleAttempt { .. } | Command::Compaction(_)));
+    for (format, mut command) in results {
+        command.remove_dataset_values();
+        assert!(if format == 16 { command.format() <= 11 } else { command.format() == format }, "{command:?}");
+    }
+}
+
+#[test]
+fn command_that_enables_a_newer_format_is_unreadable() {
+    let reread = |format| rmp_serde::from_slice(&rmp_serde::to_vec_named(&Command::EnableFormat(format)).unwrap()).ok();
+    assert_eq!([reread(NEWEST_FORMAT), reread(NEWEST_FORMAT + 1)], [Some(Command::EnableFormat(NEWEST_FORMAT)), None]);
 }
 
 #[test]

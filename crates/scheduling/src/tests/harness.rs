@@ -423,6 +423,7 @@ pub(super) fn push(key: &str, units: &[&str], corpora: CorpusSelection) -> Comma
         priority: Priority::default(),
         engine: Engine::Libyara,
         conventions: types::Conventions::Dragnet,
+        uses_known_bad: false,
         by: None,
     }
 }

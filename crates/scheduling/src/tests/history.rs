@@ -15,6 +15,7 @@ use types::{
 use super::{
     advance_history::advance_command,
     alert_history::{alert_command, feed_command, gone_command},
+    dataset_history::{dataset_command, random_values},
     effects_history::effects_command,
     harness::{corpus_key, listed_archive, ruleset_key},
     policy_history::{add_optional_fields, analyst_command},
@@ -67,6 +68,8 @@ pub(super) enum Kind {
     Query,
     /// Waits for the lifetime of a query, and deletes one that has expired.
     ExpireQuery,
+    /// Changes a corpus's datasets, their versions or its checks.
+    Datasets,
 }
 
 /// The simulated leader's state between steps: its planner, grants in flight and clock.
@@ -126,6 +129,7 @@ impl Leader {
     fn command(&mut self, state: &State, kind: Kind, rng: &mut Rng) -> Command {
         match kind {
             Kind::Containers => set_containers(state, rng),
+            Kind::Datasets => dataset_command(state, rng),
             Kind::Effects => effects_command(state, rng),
             Kind::Query => query_command(state, rng),
             Kind::ExpireQuery => expire_query(state, self.at, rng).unwrap_or_else(|| query_command(state, rng)),
@@ -198,6 +202,7 @@ impl Leader {
                     containers: true,
                     large_files: true,
                     conventions: true,
+                    dataset_values: true,
                 },
             );
         }
@@ -360,6 +365,7 @@ pub(super) fn push(rng: &mut Rng) -> Command {
         priority,
         engine: types::Engine::Libyara,
         conventions: types::Conventions::Dragnet,
+        uses_known_bad: false,
         by: None,
     }
 }
@@ -507,6 +513,9 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
             let is_opened = state.coverage(*corpus, *ruleset)?.opens_archives() != rng.one_in(20);
             done.archives = is_opened.then(|| random_archives(files, done, limits, rng));
             report_index(done, files, rng);
+            if state.corpus(*corpus)?.datasets.is_tracked() {
+                done.values = random_values(state.corpus(*corpus)?, rng);
+            }
             if state.format() >= crate::PACKED_FORMAT && done.matched > 0 {
                 done.packed.insert(FileOrdinal(files / 2), done.matched);
             }

@@ -4,6 +4,7 @@ mod access_history;
 mod advance_history;
 mod alert_history;
 mod cells;
+mod dataset_history;
 mod effects_history;
 mod formats;
 mod grantable;

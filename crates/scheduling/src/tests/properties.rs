@@ -90,7 +90,7 @@ pub(super) fn steps_with_raises() -> impl Strategy<Value = Vec<(Kind, u64)>> {
 }
 
 /// Like [`steps_with_raises`], but half of the histories also have queries and the effects of versions.
-pub(super) fn steps_with_format_15() -> impl Strategy<Value = Vec<(Kind, u64)>> {
+fn steps_with_format_15() -> impl Strategy<Value = Vec<(Kind, u64)>> {
     (steps_with_raises(), any::<bool>())
         .prop_map(|(steps, is_upgraded)| if is_upgraded { with_format_15(steps) } else { steps })
 }
@@ -103,6 +103,19 @@ fn with_format_15(steps: Vec<(Kind, u64)>) -> Vec<(Kind, u64)> {
         18 => (Kind::ExpireQuery, seed),
         _ => (kind, seed),
     };
+    steps.into_iter().map(replace).collect()
+}
+
+/// Like [`steps_with_format_15`], but half of the histories also have datasets and checks.
+pub(super) fn steps_with_datasets() -> impl Strategy<Value = Vec<(Kind, u64)>> {
+    (steps_with_format_15(), any::<bool>())
+        .prop_map(|(steps, has_datasets)| if has_datasets { with_datasets(steps) } else { steps })
+}
+
+/// Replaces some steps with changes of datasets and checks.
+fn with_datasets(steps: Vec<(Kind, u64)>) -> Vec<(Kind, u64)> {
+    let replace =
+        |(kind, seed): (Kind, u64)| if (seed >> 16) % 100 < 15 { (Kind::Datasets, seed) } else { (kind, seed) };
     steps.into_iter().map(replace).collect()
 }
 
@@ -142,7 +155,7 @@ proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 5_000, ..config(testkit::budget(8, 300)) })]
 
     #[test]
-    fn state_matches_the_reference_model(steps in steps_with_format_15()) {
+    fn state_matches_the_reference_model(steps in steps_with_datasets()) {
         let mut log = Vec::new();
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(&steps, &mut log))) {
             return Err(TestCaseError::fail(format_history(&log, panic.as_ref())));
@@ -248,6 +261,36 @@ fn histories_with_queries_and_effects_match_the_reference_model() {
         }
     }
     panic!("no history has {missing:?}");
+}
+
+#[test]
+fn histories_with_checks_match_the_reference_model() {
+    let mut runner = TestRunner::deterministic();
+    let mut checks = 0;
+    for _ in 0..testkit::budget(6, 300) {
+        let steps = with_datasets(steps_with_raises().new_tree(&mut runner).unwrap().current());
+        let mut log = Vec::new();
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(&steps, &mut log))) {
+            panic!("{}", format_history(&log, panic.as_ref()));
+        }
+        checks += count_checks(log);
+    }
+    assert!(checks > 0, "no history has a check");
+}
+
+/// Counts the results of checks that a log commits.
+fn count_checks(log: Vec<(Stamp, Command)>) -> usize {
+    let mut state = State::default();
+    let mut checks = 0;
+    for (stamp, command) in log {
+        let before = state.clone();
+        for event in state.apply(stamp, command) {
+            if let Event::SegmentDone { corpus, segment, ruleset, version } = event {
+                checks += usize::from(!before.coverage(corpus, ruleset).unwrap().is_pending(segment, version));
+            }
+        }
+    }
+    checks
 }
 
 #[test]

@@ -10,7 +10,7 @@ use types::{
 
 use crate::{
     BucketReads, Command, CompactionCommand, CompactionResult, Corpus, Grant, IndexReport, IndexResult, ListedRange,
-    ListingResult, MergeTarget, MergedResult, NewRange, ScanDone, State, Work,
+    ListingResult, MergeTarget, MergedResult, NewRange, ScanDone, State, ValuesObject, Work,
 };
 
 /// Adds random settings of log format 11 to most specs. A few are invalid.
@@ -139,7 +139,9 @@ fn merged_result(state: &State, corpus: CorpusId, target: &MergeTarget, omitted:
     let removed = matched.min(if rng.one_in(3) { rng.below_u32(omitted + 1) } else { omitted });
     let findings = found().map(|object| object.findings).sum::<u32>() - removed;
     let rule_failures = failures.saturating_sub(omitted.into());
-    MergedResult { ruleset: target.ruleset, matched: matched - removed, findings, rule_failures }
+    let objects = [ValuesObject::Written, ValuesObject::Written, ValuesObject::Empty, ValuesObject::Unrecorded];
+    let values = if target.values.is_empty() { ValuesObject::Unrecorded } else { rng.pick(&objects) };
+    MergedResult { ruleset: target.ruleset, matched: matched - removed, findings, rule_failures, values }
 }
 
 /// Returns a command that expires gone files, or occasionally one that requests a listing.

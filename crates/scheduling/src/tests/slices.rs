@@ -6,7 +6,7 @@ use types::{CorpusId, SegmentOrdinal};
 use super::{
     harness::Scenario,
     history::{Kind, Leader},
-    properties::{config, steps, steps_with_format_15},
+    properties::{config, steps, steps_with_datasets},
 };
 use crate::{
     AttemptResult, Command, Event, ListingResult, Stamp, State, Work,
@@ -73,7 +73,7 @@ proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 200, ..config(testkit::budget(16, 300)) })]
 
     #[test]
-    fn correct_state_has_no_differences(steps in steps_with_format_15(), skipped in 0..200_usize, count in 1..5_u64) {
+    fn correct_state_has_no_differences(steps in steps_with_datasets(), skipped in 0..200_usize, count in 1..5_u64) {
         let (start, log) = history(&steps, skipped);
         prop_assert_eq!(differences(&start, &log, count, State::apply), Vec::<String>::new());
     }

@@ -6,7 +6,7 @@ use roaring::RoaringBitmap;
 use types::{CorpusKey, Digest, LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
 use super::{Contents, TenantCorpus, TenantState};
-use crate::{Alerts, Coverage, FindingsObject, Lane};
+use crate::{Alerts, Coverage, FindingsObject, Lane, ValuesRef};
 
 /// A storage object that must be copied when its tenant moves to another cell. The object need not exist. For example,
 /// a segment that was never scanned has no file hashes.
@@ -33,6 +33,8 @@ pub enum TenantObject {
     Identities(Tenant, Digest),
     /// The recorded hits of a report.
     ReportRecord(Tenant, Digest),
+    /// The dataset values that the rules of a scan saw.
+    DatasetValues(ScanAttempt),
 }
 
 /// A committed scan of one segment with one ruleset version.
@@ -133,6 +135,14 @@ impl TenantCorpus {
             let segments = hunt.coverage.changed_since(before);
             let ruleset = RulesetKey { tenant: corpus.key.tenant.clone(), name: name.clone() };
             for segment in segments.iter().map(SegmentOrdinal) {
+                let values = hunt.coverage.values_of(segment);
+                if let Some(ValuesRef { version, lease }) = values
+                    && values != before.values_of(segment)
+                {
+                    let attempt =
+                        ScanAttempt { ruleset: ruleset.clone(), version, corpus: corpus.key.clone(), segment, lease };
+                    objects.push(TenantObject::DatasetValues(attempt));
+                }
                 let stored = |it: &Coverage| (it.findings_of(segment).copied(), it.rule_failures_of(segment) > 0);
                 let found = hunt.coverage.findings_of(segment);
                 let Some(found) = found.filter(|_| stored(&hunt.coverage) != stored(before)) else { continue };

@@ -17,7 +17,8 @@ pub enum VerdictCommand {
     Release { sha256: Digest, by: String, reason: String },
     /// Removes a release, if it exists. Added in log format 14.
     Withdraw { sha256: Digest },
-    /// Records the version of a dataset that the workers use. Added in log format 14.
+    /// Records the version of a dataset that the workers use. Added in log format 14, and replaced by
+    /// [`DatasetCommand::Record`](crate::DatasetCommand::Record) in format 16.
     Dataset { name: Name, version: String },
 }
 

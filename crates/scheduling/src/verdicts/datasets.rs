@@ -1,4 +1,7 @@
-//! Tracks which segments may have been scanned with an earlier version of a dataset.
+//! Keeps the record of dataset versions that releases up to 0.7 wrote for gated corpora.
+//!
+//! Nothing reads it any more. It is maintained so that their logs replay to the same state, also on the members of a
+//! mixed cluster. A corpus's first [revision](crate::DatasetVersions::revision) deletes it.
 
 use std::sync::Arc;
 
@@ -6,7 +9,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use types::{Name, SegmentOrdinal, Timestamp};
 
-use super::{Gate, GatingHunt, Verdicts};
+use super::{Gate, Verdicts};
 use crate::compaction::Layout;
 
 /// The last change of a dataset that a gated corpus uses.
@@ -15,7 +18,7 @@ pub(crate) struct DatasetRecord {
     version: String,
     pub(super) changed_at: Timestamp,
     /// The segments whose scans may have started before the change.
-    pub(super) earlier: Arc<RoaringBitmap>,
+    pub(crate) earlier: Arc<RoaringBitmap>,
 }
 
 impl DatasetRecord {
@@ -41,18 +44,6 @@ impl Verdicts {
 }
 
 impl Gate {
-    /// Returns the datasets that may have changed since `hunt` scanned the segment.
-    ///
-    /// Only a full rescan renews a result, because a new version of the rules reuses the findings of unchanged ones.
-    pub fn changed_datasets(&self, hunt: &GatingHunt, segment: SegmentOrdinal) -> Vec<Name> {
-        let Some(coverage) = hunt.coverage.as_ref().filter(|it| it.done_version(segment).is_some()) else {
-            return Vec::new();
-        };
-        let is_newer = |it: &DatasetRecord| it.earlier.contains(segment.0) && coverage.results_since() <= it.changed_at;
-        let records = self.corpus.verdicts.datasets.iter();
-        records.filter(|(_, record)| is_newer(record)).map(|(name, _)| name.clone()).collect()
-    }
-
     /// Returns the record of a dataset's new `version`, or `None` if it is not new or the corpus lacks the dataset.
     pub(crate) fn dataset_change(&self, name: &Name, version: &str, now: Timestamp) -> Option<DatasetRecord> {
         let recorded = self.corpus.verdicts.dataset_version(name);

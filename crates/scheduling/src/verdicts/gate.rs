@@ -61,6 +61,11 @@ impl GatingHunt {
         self.coverage.as_ref()?.done_version(segment)
     }
 
+    /// Returns whether the segment's result may rest on earlier dataset values. Its files keep their verdicts meanwhile.
+    pub fn awaits_check(&self, segment: SegmentOrdinal) -> bool {
+        self.coverage.as_ref().is_some_and(|coverage| coverage.unchecked().contains(segment.0))
+    }
+
     /// Returns whether a read budget keeps some rules from the segment.
     pub fn holds_rules(&self, segment: SegmentOrdinal) -> bool {
         self.coverage.as_ref().is_some_and(|it| it.lacks_rules(segment))

@@ -69,6 +69,9 @@ pub(super) fn key(object: &TenantObject) -> String {
         TenantObject::Findings(ScanAttempt { ruleset, version, corpus, segment, lease }) => {
             keys::findings(ruleset, *version, corpus, *segment, *lease)
         }
+        TenantObject::DatasetValues(ScanAttempt { ruleset, version, corpus, segment, lease }) => {
+            keys::dataset_values(ruleset, *version, corpus, *segment, *lease)
+        }
         TenantObject::RuleFailures(ScanAttempt { ruleset, version, corpus, segment, lease }) => {
             keys::rule_failures(ruleset, *version, corpus, *segment, *lease)
         }

@@ -124,6 +124,7 @@ impl World {
             priority: Priority::default(),
             engine: Engine::Libyara,
             conventions: types::Conventions::Dragnet,
+            uses_known_bad: false,
             by: None,
         });
     }
@@ -177,7 +178,8 @@ impl World {
             let parts = sources.iter().map(|it| (&self.scanned[&(ruleset, it.0)], self.parts[it.0 as usize].len()));
             let scan = Scan::join(ruleset, merged, parts);
             let ScanDone { matched, findings, .. } = scan.report(None);
-            results.push(MergedResult { ruleset, matched, findings, rule_failures: scan.failed.len() as u64 });
+            let rule_failures = scan.failed.len() as u64;
+            results.push(MergedResult { matched, findings, rule_failures, ..MergedResult::empty(ruleset) });
             self.scanned.insert((ruleset, merged.0), scan);
             let version = self.state.ruleset(ruleset).unwrap().current().number;
             self.put_results((ruleset, version), merged, lease).await;

@@ -3,7 +3,10 @@
 use types::{CorpusId, SegmentOrdinal, SessionId};
 
 use super::Slice;
-use crate::{Advance, AlertCommand, AttemptResult, Command, Event, Grant, RECOVERY_FORMAT, SegmentGrant, State, Work};
+use crate::{
+    Advance, AlertCommand, AttemptResult, Command, DatasetCommand, Event, Grant, RECOVERY_FORMAT, SegmentGrant, State,
+    Work,
+};
 
 /// An invalid session ID that makes a slice reject grants for other slices' segments.
 ///
@@ -76,6 +79,15 @@ impl Slice {
                     advance.segments.iter().filter_map(|it| self.position(advance.corpus, SegmentOrdinal(it)));
                 Some(Command::AdvanceSegments(Advance { segments: positions.map(|it| it.0).collect(), ..*advance }))
             }
+            Command::Datasets { corpus, command } => {
+                let mut command = command.clone();
+                if let DatasetCommand::Record { unaffected, .. } = &mut command {
+                    let positions =
+                        unaffected.iter().filter_map(|segment| self.position(*corpus, SegmentOrdinal(segment)));
+                    *unaffected = positions.map(|position| position.0).collect();
+                }
+                Some(Command::Datasets { corpus: *corpus, command })
+            }
             // A slice has no hash index and no verdicts, but must follow the log format.
             Command::HashIndex { .. } | Command::Verdicts { .. } => {
                 let is_newer = command.format() >= crate::GATES_FORMAT;
@@ -130,6 +142,7 @@ impl Slice {
             | Command::EnableFormat13
             | Command::EnableFormat14
             | Command::EnableFormat15
+            | Command::EnableFormat(_)
             | Command::EnableLifecycle
             | Command::Rewind { .. }
             | Command::Relist { .. }

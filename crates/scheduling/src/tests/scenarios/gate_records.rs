@@ -61,10 +61,10 @@ fn judge_released(scenario: &mut Scenario, segment: u32, blocking: &[u32], doubt
     scenario.recorded(segment)
 }
 
-/// Returns the segments whose results may have used an earlier version of a dataset.
+/// Returns the segments in the record that releases up to 0.7 keep of a dataset's last change.
 fn outdated(scenario: &Scenario) -> Vec<u32> {
-    let gate = scenario.state.gate(CORPUS).unwrap();
-    (0..10).filter(|it| !gate.changed_datasets(&gate.hunts[0], SegmentOrdinal(*it)).is_empty()).collect()
+    let records = scenario.state.corpus(CORPUS).unwrap().verdicts.datasets.values();
+    records.flat_map(|record| record.earlier.iter()).collect()
 }
 
 #[track_caller]
@@ -190,7 +190,7 @@ fn releases_are_limited() {
 }
 
 #[test]
-fn dataset_change_outdates_results_until_a_full_rescan() {
+fn dataset_record_of_earlier_releases_is_maintained_until_the_first_revision() {
     let mut scenario = Scenario::gated(2);
     use_datasets(&mut scenario, &["known"]);
     scenario.accept(serve("1"));
@@ -210,15 +210,9 @@ fn dataset_change_outdates_results_until_a_full_rescan() {
     scenario.accept(Command::EnableLifecycle);
     scenario.assert_portable();
 
-    // A scan from before the rescan must not count as a renewed result.
-    scenario.push("rules", &["a", "b", "c"]);
-    let running = scenario.grant_to("scanner").unwrap();
-    scenario.accept(rescan(scenario.now().plus_ms(60_000)));
-    assert!(scenario.state.lease(running.lease).is_none());
-    (0..3).for_each(|_| scenario.scan_next(&clean()));
+    scenario.accept(Command::EnableFormat(crate::DATASETS_FORMAT));
+    use_datasets(&mut scenario, &["known", "other"]);
     assert!(outdated(&scenario).is_empty());
-    scenario.accept(serve("3"));
-    assert_eq!(outdated(&scenario), [0, 3, 4], "the rescan is dated in the future, but came first");
 }
 
 #[test]

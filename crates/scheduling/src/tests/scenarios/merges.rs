@@ -8,7 +8,7 @@ use types::{
 
 use crate::{
     AttemptResult, Command, CompactionCommand, CompactionResult, Event, FAILED_ATTEMPTS_LIMIT, Grant, MergedResult,
-    Reasons, Rejection, RescanScope, RulesetState, SCALE_FORMAT, ScanDone, State, TenantState, Work,
+    Reasons, Rejection, RescanScope, RulesetState, SCALE_FORMAT, ScanDone, State, TenantState, ValuesObject, Work,
     tests::harness::{Job, Scenario, clean, destination_spec, failed, found, put_destination, scan, target},
 };
 
@@ -56,6 +56,7 @@ impl Scenario {
                 matched: found().map(|object| object.files).sum(),
                 findings: found().map(|object| object.findings).sum(),
                 rule_failures: target.inputs.iter().map(|input| coverage.rule_failures_of(input.segment)).sum(),
+                values: if target.values.is_empty() { ValuesObject::Unrecorded } else { ValuesObject::Written },
             }
         });
         let results = results.collect();

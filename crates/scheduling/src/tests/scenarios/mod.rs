@@ -7,6 +7,7 @@ mod archives;
 mod attempts;
 mod audited_messages;
 mod budget;
+mod checks;
 mod compact;
 mod datasets;
 mod destinations;

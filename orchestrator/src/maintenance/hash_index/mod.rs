@@ -4,6 +4,7 @@
 //! cluster. The steps take no scan slot, and never start a worker. Builds go first, so a long merge delays nothing.
 
 pub(crate) mod counts;
+mod exclusion;
 mod find;
 
 use std::{
@@ -20,7 +21,10 @@ use tokio::time::Instant;
 use tonic::Status;
 use types::{CorpusId, CorpusKey, FileOrdinal, SegmentOrdinal, Tenant};
 
-pub(crate) use self::find::find_rows;
+pub(crate) use self::{
+    exclusion::WantedHashes,
+    find::{find_rows, segments_without},
+};
 use crate::{
     jobs::{Failure, Pass},
     leader::{LookUps, job, on_demand::Dispatcher, orders},
@@ -181,8 +185,9 @@ impl Indexer<'_> {
         self.storage.replica.view.read(|state| {
             let lists: Vec<_> = lists.iter().filter_map(|key| state.ruleset(state.ruleset_id(key)?)).collect();
             let has_list = |corpus: &Corpus| lists.iter().any(|it| !it.is_search() && state.hunts_in(it, corpus));
+            let follows_hashes = |corpus: &Corpus| !corpus.spec.datasets.is_empty() || has_list(corpus);
             let wanted = state.corpora().filter(|(id, corpus)| {
-                (corpus.wants_hash_index() || (corpus.wants_hash_index_for_lists() && has_list(corpus)))
+                (corpus.wants_hash_index() || (corpus.wants_hash_index_for_lists() && follows_hashes(corpus)))
                     && state.is_corpus_active(*id)
                     && job::corpus_ref(state, *id).is_some()
                     && self.dispatcher.supports(&corpus.key.tenant, kind_of(corpus))

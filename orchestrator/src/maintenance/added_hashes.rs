@@ -2,25 +2,23 @@
 //!
 //! The leader's event loop requests each look-up and proposes its result. After any failure, all segments get jobs.
 
-mod exclusion;
+use std::{sync::Arc, time::Duration};
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
-
-use corpus::hash_index::key_of;
-use scheduling::{ADVANCE_TIMEOUT_MS, Advance};
+use roaring::RoaringBitmap;
+use scheduling::{ADVANCE_TIMEOUT_MS, Advance, Corpus, State};
 use service::budget;
 use tokio::{
     sync::{Mutex, mpsc},
     time::timeout,
 };
 use tonic::Status;
-use types::FileHash;
+use types::SegmentOrdinal;
 
-use super::hash_index;
+use super::hash_index::{WantedHashes, segments_without};
 use crate::{
     jobs::{Failure, Pass},
     leader::{Handle, LookUps, job, on_demand::Dispatcher},
-    low_priority::{decoding, run_blocking},
+    low_priority::run_blocking,
     proposer::Proposer,
     storage::Storage,
 };
@@ -28,9 +26,7 @@ use crate::{
 /// Time for which one step waits for a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_millis(ADVANCE_TIMEOUT_MS);
-/// Maximum number of hashes in one order, so that users' look-ups run in between.
-const KEYS_PER_ORDER: usize = 10_000;
-/// Approximate memory of an added hash: its copy, and its key in a set and in a vector.
+/// Approximate memory of an added hash: its copy and its key.
 const HASH_BYTES: usize = 80;
 
 pub(crate) struct AddedHashes {
@@ -83,33 +79,28 @@ impl AddedHashes {
         let Some(added) = self.look_ups.added_hashes(&state, advance) else { return Ok(None) };
         let bytes = added.iter().map(|hashes| hashes.len() * HASH_BYTES).sum();
         let _memory = budget::process().background().charge(bytes).await;
-        let hashes: Vec<FileHash> = added.concat();
         let Some((corpus, reference)) = state.corpus(advance.corpus).zip(job::corpus_ref(&state, advance.corpus))
         else {
             return Ok(None);
         };
-        let mut excluded = run_blocking(|| exclusion::with_known_hashes(&state, advance, &hashes));
-        let keys: BTreeSet<_> = hashes.iter().map(key_of).collect();
-        let (keys, mut done) = (Vec::from_iter(keys), 0);
-        while done < keys.len() && !excluded.segments.is_empty() {
-            let page = &keys[done..keys.len().min(done + KEYS_PER_ORDER)];
-            let report = hash_index::find_rows(
-                &self.storage.store,
-                &self.proposer,
-                &self.dispatcher,
-                corpus,
-                reference.clone(),
-                page,
-            )
-            .await?;
-            done += report.keys_done as usize;
-            let (bytes, index) = (report.rows.iter().map(Vec::len).sum::<usize>(), corpus.hash_index.clone());
-            let remove = move || {
-                exclusion::remove_found(&mut excluded, &index, &report.rows);
-                excluded
-            };
-            excluded = decoding(bytes, remove).await?;
-        }
-        Ok(Some(excluded))
+        let wanted = run_blocking(|| WantedHashes::new(&added.concat()));
+        let candidates = run_blocking(|| with_known_hashes(&state, corpus, advance, &wanted));
+        let store = &self.storage.store;
+        let segments =
+            segments_without(store, &self.proposer, &self.dispatcher, corpus, reference, &wanted, candidates).await?;
+        Ok(Some(Advance { segments, ..*advance }))
     }
+}
+
+/// Returns the segments that can advance, and for which the index has the wanted kinds of hashes of every scanned file
+/// and member.
+fn with_known_hashes(state: &State, corpus: &Corpus, advance: &Advance, wanted: &WantedHashes) -> RoaringBitmap {
+    let Some(coverage) = state.coverage(advance.corpus, advance.ruleset) else { return RoaringBitmap::new() };
+    let is_known = |ordinal: &u32| {
+        let segment = SegmentOrdinal(*ordinal);
+        let excepted: Vec<_> = coverage.excepted_of(segment).map(|(file, _)| file).collect();
+        corpus.hash_index.segment(segment).is_some_and(|record| wanted.can_rule_out(record, &excepted))
+    };
+    let candidates = state.advanceable(advance) - corpus.unidentified();
+    candidates.into_iter().filter(is_known).collect()
 }

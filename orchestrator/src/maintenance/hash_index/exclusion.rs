@@ -1,27 +1,40 @@
 //! Decides in which segments a hash index rules out some hashes. Does no I/O.
 
-use corpus::hash_index::Row;
+use corpus::hash_index::{Row, key_of};
 use protocol::v1::CoverageGapKind;
-use scheduling::{Advance, HashIndex, IndexedSegment, Lacking, State};
-use types::{FileHash, FileOrdinal, HashKind, SegmentOrdinal};
+use roaring::RoaringBitmap;
+use scheduling::{HashIndex, IndexedSegment, Lacking};
+use types::{FileHash, FileOrdinal, HashKind};
 
-use crate::{leader::hash_index::INCOMPLETE_ARCHIVES, maintenance::hash_index::counts};
+use super::counts;
+use crate::leader::hash_index::INCOMPLETE_ARCHIVES;
 
-/// Returns `advance` with only the segments that can advance, and for which the index has the kinds of `hashes` of
-/// every scanned file and member.
-pub(super) fn with_known_hashes(state: &State, advance: &Advance, hashes: &[FileHash]) -> Advance {
-    let Some((corpus, coverage)) = state.corpus(advance.corpus).zip(state.coverage(advance.corpus, advance.ruleset))
-    else {
-        return Advance { segments: Default::default(), ..*advance };
-    };
-    let kinds: Vec<_> = HashKind::ALL.into_iter().filter(|kind| hashes.iter().any(|it| it.kind() == *kind)).collect();
-    let is_known = |ordinal: &u32| {
-        let segment = SegmentOrdinal(*ordinal);
-        let excepted: Vec<_> = coverage.excepted_of(segment).map(|(file, _)| file).collect();
-        corpus.hash_index.segment(segment).is_some_and(|record| has_hashes(record, &kinds, &excepted))
-    };
-    let candidates = state.advanceable(advance) - corpus.unidentified();
-    Advance { segments: candidates.into_iter().filter(is_known).collect(), ..*advance }
+/// The hashes to rule out, in the form that an index needs.
+#[derive(Debug)]
+pub(crate) struct WantedHashes {
+    /// Ascending and distinct.
+    pub(super) keys: Vec<u64>,
+    kinds: Vec<HashKind>,
+}
+
+impl WantedHashes {
+    pub(crate) fn new(hashes: &[FileHash]) -> Self {
+        let mut keys: Vec<_> = hashes.iter().map(key_of).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let is_used = |kind: &HashKind| hashes.iter().any(|hash| hash.kind() == *kind);
+        Self { keys, kinds: HashKind::ALL.into_iter().filter(is_used).collect() }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// Returns whether the index has the wanted kinds of hashes for all of a segment's files and members, apart from
+    /// `excepted` and deleted files.
+    pub(crate) fn can_rule_out(&self, record: &IndexedSegment, excepted: &[FileOrdinal]) -> bool {
+        has_hashes(record, &self.kinds, excepted)
+    }
 }
 
 /// Returns whether only `excepted` files can lack one of these `kinds` of hashes. They must include the deleted files.
@@ -42,13 +55,13 @@ fn has_hashes(record: &IndexedSegment, kinds: &[HashKind], excepted: &[FileOrdin
 }
 
 /// Removes the segments that may have a hash. `rows` has the hashes' encoded rows in each of the index's runs.
-pub(super) fn remove_found(advance: &mut Advance, index: &HashIndex, rows: &[Vec<u8>]) {
+pub(super) fn remove_found(segments: &mut RoaringBitmap, index: &HashIndex, rows: &[Vec<u8>]) {
     for (run, rows) in index.runs().values().zip(rows) {
         for row in Row::decode_all(rows) {
             if row.is_overflow() {
-                advance.segments -= &run.segments; // the hash is common, and the run lists only some of its places
+                *segments -= &run.segments; // the hash is common, and the run lists only some of its places
             } else {
-                advance.segments.remove(row.segment);
+                segments.remove(row.segment);
             }
         }
     }
@@ -58,7 +71,7 @@ pub(super) fn remove_found(advance: &mut Advance, index: &HashIndex, rows: &[Vec
 mod tests {
     use protocol::v1;
     use scheduling::{Command, HashIndexCommand};
-    use types::{CorpusId, RulesetId, RulesetVersion};
+    use types::{CorpusId, SegmentOrdinal};
 
     use super::*;
     use crate::testing::fixtures::{commit, state_with};
@@ -103,9 +116,8 @@ mod tests {
             Row { key: 5, segment, block: 0 }.encode(&mut bytes);
             bytes
         });
-        let [from, to] = [1, 2].map(RulesetVersion);
-        let mut advance = Advance { corpus, ruleset: RulesetId(1), from, to, segments: (0..4_u32).collect() };
-        remove_found(&mut advance, &state.corpus(corpus).unwrap().hash_index, &rows);
-        assert_eq!(Vec::from_iter(advance.segments), [0]);
+        let mut segments = (0..4_u32).collect();
+        remove_found(&mut segments, &state.corpus(corpus).unwrap().hash_index, &rows);
+        assert_eq!(Vec::from_iter(segments), [0]);
     }
 }

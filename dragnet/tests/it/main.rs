@@ -23,6 +23,8 @@ mod corpus_settings;
 mod costly_rules;
 mod coverage;
 mod dark_reads;
+mod dataset_hunts;
+mod dataset_narrowing;
 mod datasets;
 mod demo;
 mod diagnose;

@@ -47,10 +47,12 @@ impl Lane {
     /// `Main` and `Inspection`. Their look-ups share one memory budget.
     pub(crate) fn slots(self) -> usize {
         match self {
-            Self::Main | Self::Inspection | Self::PathLookUp | Self::DatasetChanges => 1,
+            Self::Main | Self::Inspection | Self::PathLookUp => 1,
             Self::HashLookUp => 2,
             // Each order holds at most 16 values of 64 KiB.
             Self::Datasets => 4,
+            // Each order holds at most 100,000 hashes, in about 13 MB.
+            Self::DatasetChanges => 2,
         }
     }
 }

@@ -6,6 +6,7 @@
 //!         ◄──────────ScanReport────────────
 //! ```
 
+mod dataset_changes;
 mod datasets;
 mod feed;
 mod find;
@@ -43,7 +44,7 @@ use self::{
     work::Work,
 };
 use crate::{
-    job::{Corpus, Inputs, OnDemandFile, RulesetCache, Runner, Target},
+    job::{Corpus, CorpusDatasets, Inputs, OnDemandFile, RulesetCache, Runner, Target},
     metrics::Metrics,
     origin::{Buckets, Origin, Upload},
     passwords::CurrentPasswords,
@@ -73,6 +74,8 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::DownloadMember,
     v1::OrderKind::LargeFiles,
     v1::OrderKind::LookUpDatasets,
+    v1::OrderKind::DatasetChanges,
+    v1::OrderKind::DatasetRoles,
 ];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
@@ -249,10 +252,22 @@ impl Server {
                     work.start(order, async move { preview::execute(&*runner?, excluded_dirs, request).await });
                 }
                 Some(Part::LookUpDatasets(request)) => {
-                    work.start(order, datasets::execute(Arc::clone(&self.datasets), request));
+                    let client = Arc::clone(&self.datasets);
+                    work.start(order, async move {
+                        datasets::execute(&client, request)
+                            .await
+                            .map(Outcome::DatasetValues)
+                            .map_err(|error| chain(&error))
+                    });
+                }
+                Some(Part::DatasetChanges(request)) => {
+                    let datasets = Arc::clone(&self.datasets);
+                    work.start(order, async move {
+                        Ok(Outcome::DatasetChanges(dataset_changes::execute(&datasets, request).await))
+                    });
                 }
                 Some(Part::CompileFeed(compile)) => work.start(order, feed::compile(compile)),
-                Some(Part::DatasetChanges(_)) | None => debug!(order, "ignoring unknown on-demand scan message"),
+                None => debug!(order, "ignoring unknown on-demand scan message"),
             }
         }
     }
@@ -297,7 +312,10 @@ async fn execute(
         archives,
         passwords,
         candidates,
+        datasets,
+        dataset_roles,
     } = order;
+    let datasets = datasets::from_wire(datasets, dataset_roles).map_err(|error| chain(&error))?;
     let archives = archives.map(ArchiveLimits::try_from).transpose().map_err(|error| chain(&error))?;
     let targets = targets.into_iter().map(Target::from_wire).collect::<Result<Vec<_>, _>>();
     let targets = targets.map_err(|error| chain(&error))?;
@@ -311,7 +329,7 @@ async fn execute(
         }
     };
     let file = match query {
-        Err(sent) => receive(sent, archives, chunks).await?,
+        Err(sent) => receive(sent, archives, datasets, chunks).await?,
         Ok(query) => match find(runner, leader, corpora, &query, &candidates).await? {
             Some(Found::Current(file) | Found::Stale(file)) => file,
             Some(Found::Inaccessible(reason)) => return Ok(Outcome::Missing(reason)),
@@ -342,6 +360,7 @@ fn not_found_message(query: &FileQuery) -> String {
 async fn receive(
     sent: v1::SentFile,
     archives: Option<ArchiveLimits>,
+    datasets: CorpusDatasets,
     mut chunks: mpsc::Receiver<Vec<u8>>,
 ) -> Result<OnDemandFile, String> {
     let v1::SentFile { path, bytes } = sent;
@@ -357,6 +376,6 @@ async fn receive(
         max_file_bytes: MAX_UPLOAD_BYTES,
         archives,
         corpus: String::new(),
-        datasets: Vec::new(),
+        datasets,
     })
 }

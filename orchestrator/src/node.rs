@@ -25,7 +25,7 @@ use crate::{
     feeds::Feeds,
     jobs::Jobs,
     leader::{self, Driver, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
-    maintenance::{AddedHashes, BackupRunner, ConsistencyCheck, LedgerKeeper, Pins, Rescans, Retention},
+    maintenance::{AddedHashes, BackupRunner, ConsistencyCheck, DatasetChecks, LedgerKeeper, Pins, Rescans, Retention},
     metrics::Metrics,
     proposer::{Proposer, actions::ActionPreparer, corpus_locks::CorpusLocks},
     raft::Term,
@@ -80,6 +80,7 @@ pub(crate) struct Node {
     pub(crate) added_hashes: AddedHashes,
     pub(crate) backups: BackupRunner,
     pub(crate) consistency_check: ConsistencyCheck,
+    pub(crate) dataset_checks: Arc<DatasetChecks>,
     pub(crate) pins: Arc<Pins>,
     pub(crate) rescans: Arc<Rescans>,
     pub(crate) retention: Retention,
@@ -136,12 +137,14 @@ impl Node {
         let keyring = Keyring::new(config.keyring.clone());
         let alerts = Alerts::new(replica.clone(), proposer.clone(), &storage, keyring.clone(), config);
         let on_demand = Arc::new(Dispatcher::new(config.external_autoscaler, config.worker_start_timeout));
+        let dataset_checks = Arc::new(DatasetChecks::new(storage.clone(), proposer.clone(), on_demand.clone()));
         let artifacts = Arc::new(Artifacts::new(
             replica.clone(),
             storage.clone(),
             rescans.clone(),
             log_versions.clone(),
             look_ups.clone(),
+            dataset_checks.variables.clone(),
         ));
         let feeds = Feeds::new(
             replica.clone(),
@@ -210,6 +213,7 @@ impl Node {
             audit,
             storage,
             cell,
+            dataset_checks,
             pins,
             rescans,
             jobs: Jobs::default(),

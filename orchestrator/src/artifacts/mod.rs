@@ -26,7 +26,7 @@ use crate::{
     cluster::{LogVersions, Replica},
     leader::LookUps,
     low_priority::{blocking, decoding, run_blocking},
-    maintenance::Rescans,
+    maintenance::{Rescans, dataset_checks::RulesetVariables},
     storage::Storage,
 };
 use splitter::Splitter;
@@ -42,6 +42,7 @@ pub(crate) struct Artifacts {
     rescans: Arc<Rescans>,
     log_versions: Arc<LogVersions>,
     look_ups: Arc<LookUps>,
+    variables: Arc<RulesetVariables>,
     splitter: Splitter,
     /// Striped locks that serialize pushes of identical rule sources, so that a later push reuses the units stored by
     /// the first. Indexed by the digest of the sources.
@@ -58,6 +59,7 @@ impl Artifacts {
         rescans: Arc<Rescans>,
         log_versions: Arc<LogVersions>,
         look_ups: Arc<LookUps>,
+        variables: Arc<RulesetVariables>,
     ) -> Self {
         Self {
             replica,
@@ -65,6 +67,7 @@ impl Artifacts {
             rescans,
             log_versions,
             look_ups,
+            variables,
             splitter: Splitter::default(),
             locks: Default::default(),
             ruleset_saves: RwLock::default(),
@@ -86,7 +89,7 @@ impl Artifacts {
         self.splitter.split_version(key, json).await
     }
 
-    /// Stores the next version of a ruleset, records the hashes that it adds, and returns it as it is stored.
+    /// Stores the next version of a ruleset, records its variables and added hashes, and returns it as it is stored.
     pub(crate) async fn store(&self, key: &RulesetKey, sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         self.store_hashed(key, sent.digest(), sent).await
     }
@@ -102,7 +105,10 @@ impl Artifacts {
         let stored = Box::pin(self.write(&key.tenant, digest, sent)).await?;
         tracing::debug!(ruleset = %key, %digest, elapsed = ?started.elapsed(), "ruleset stored");
         let (_, state) = self.replica.view.clone_state();
-        run_blocking(|| self.look_ups.record(&state, key, digest, &stored));
+        run_blocking(|| {
+            self.look_ups.record(&state, key, digest, &stored);
+            self.variables.insert(digest, &stored);
+        });
         Ok(stored)
     }
 
@@ -123,6 +129,9 @@ impl Artifacts {
         self.log_versions.require_engine(sent.engine).await?;
         if !sent.conventions.is_default() {
             self.log_versions.require_format(scheduling::CONVENTIONS_FORMAT).await?;
+        }
+        if rules::uses_known_bad(&sent.sources) {
+            self.log_versions.require_format(scheduling::KNOWN_BAD_FORMAT).await?;
         }
         if sent.source_bytes() > EARLIER_MAX_BYTES {
             self.log_versions.require_format(RECOVERY_FORMAT).await?;

@@ -43,6 +43,7 @@ impl Cell {
             return self.change_tenancy(&tenant, command, action).await;
         }
         let action = action.about(&tenant, &tenant.0);
+        let revocations = revocations.into_iter().map(Into::into).collect();
         self.proposer.propose_followed_by(Command::Cell(command), Some(action), revocations).await?;
         Ok(self.tenancy_response(&tenant))
     }

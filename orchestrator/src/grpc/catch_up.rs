@@ -56,6 +56,5 @@ impl Behind {
 }
 
 fn has_caught_up(state: &State, (corpus, ruleset, version): Hunt) -> bool {
-    let hunt = state.coverage(corpus, ruleset).and_then(|coverage| coverage.hunt(version));
-    hunt.is_some_and(|hunt| hunt.caught_up_at.is_some())
+    state.coverage(corpus, ruleset).is_some_and(|coverage| coverage.is_caught_up(version))
 }

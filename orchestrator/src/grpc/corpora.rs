@@ -9,9 +9,9 @@ use auth::identity::Role;
 use futures::future::BoxFuture;
 use protocol::v1;
 use scheduling::{
-    ARCHIVES_FORMAT, AuditAction, CONTAINERS_FORMAT, Command, Event, FORMATS_RESCAN_FORMAT, HOSTS_FORMAT,
-    IDENTITIES_FORMAT, LARGE_FILES_FORMAT, READ_BUDGET_FORMAT, SCALE_FORMAT, State, VERDICTS_FORMAT,
-    location::normalize,
+    ARCHIVES_FORMAT, AuditAction, CONTAINERS_FORMAT, Command, DATASETS_FORMAT, Event, FORMATS_RESCAN_FORMAT,
+    HOSTS_FORMAT, IDENTITIES_FORMAT, LARGE_FILES_FORMAT, READ_BUDGET_FORMAT, SCALE_FORMAT, Stamp, State,
+    VERDICTS_FORMAT, location::normalize,
 };
 use tonic::{Code, Status};
 use tracing::Instrument as _;
@@ -21,9 +21,9 @@ use types::{
 
 use super::{
     alerts::{location, tags},
-    gate, views,
+    datasets, gate, known_bad, views,
 };
-use crate::{auth::Caller, metrics::WorkerFeature, node::Node};
+use crate::{auth::Caller, leader::FollowUp, metrics::WorkerFeature, node::Node};
 
 /// A caller's change to one corpus.
 pub(super) struct Change {
@@ -79,7 +79,7 @@ impl Change {
         Ok(v1::PutCorpusResponse {
             id: id.0,
             created,
-            dataset_notes: self.node.dataset_warnings.for_datasets(&self.key.tenant, &spec.datasets),
+            dataset_notes: datasets::notes(&self.node, &self.key.tenant, &spec),
             archives: Some(spec.archives.into()),
             features: Some((&spec).into()),
         })
@@ -106,8 +106,9 @@ impl Change {
         }
         let (_, state) = node.replica.view.clone_state();
         gate::check_read(&state, key.tenant.0.as_str())?;
-        let corpus = state.corpus(id).ok_or_else(not_found)?;
-        Ok(v1::UpdateCorpusResponse { corpus: Some(views::corpus(node, &state, id, corpus)) })
+        let mut corpus = views::corpus(node, &state, id, state.corpus(id).ok_or_else(not_found)?);
+        Box::pin(datasets::describe_corpora(node, &state, std::slice::from_mut(&mut corpus))).await;
+        Ok(v1::UpdateCorpusResponse { corpus: Some(corpus) })
     }
 
     /// Removes the corpus. Succeeds if it does not exist.
@@ -166,6 +167,10 @@ impl Change {
         protocol::corpus_settings::check_gating(&spec).map_err(Status::invalid_argument)?;
         if spec.is_gated() {
             log_versions.require_format(VERDICTS_FORMAT).await.map_err(|it| explain("set gating rulesets", it))?;
+        }
+        if !spec.dataset_roles.is_empty() {
+            let explain = |status| explain("declare a dataset good or bad", status);
+            log_versions.require_format(DATASETS_FORMAT).await.map_err(explain)?;
         }
         if spec.host_pattern.is_some() {
             log_versions.require_format(HOSTS_FORMAT).await.map_err(|it| explain("set a host pattern", it))?;
@@ -254,8 +259,8 @@ impl Change {
         Ok(())
     }
 
-    /// Commits `command`, which stores `spec`, together with the rescans that changed limits require. Returns the
-    /// corpus's ID and whether the corpus was created.
+    /// Commits `command`, which stores `spec`, together with the rescans that changed limits require and the ruleset
+    /// for a bad set. Returns the corpus's ID and whether the corpus was created.
     async fn commit(
         &self,
         command: Command,
@@ -268,17 +273,49 @@ impl Change {
                 || before.max_stored_bytes() < spec.max_stored_bytes()
                 || (spec.scans_large_files() && !before.scans_large_files())
         });
-        let events = if is_raised || before.is_some_and(|before| before.archives != spec.archives) {
-            self.node.rescans.change_limits(command, action, is_raised).await?
+        self.enable_dataset_checks(before, spec).await?;
+        let commands = if is_raised || before.is_some_and(|before| before.archives != spec.archives) {
+            self.node.rescans.plan_rescans(&command, is_raised).unwrap_or_default()
         } else {
-            let follow_up = self.enable_formats(before.is_none() && spec.archives.is_some()).await;
-            self.node.proposer.propose_followed_by(command, Some(action), Vec::from_iter(follow_up)).await?
+            Vec::from_iter(self.enable_formats(before.is_none() && spec.archives.is_some()).await)
         };
+        let mut follow_ups: Vec<_> = commands.into_iter().map(FollowUp::from).collect();
+        let mut saves = None;
+        // Follow-ups also run after a rejection.
+        if known_bad::is_declared(before, spec) && self.is_acceptable(&command) {
+            saves = Some(self.node.artifacts.ruleset_saves.write().await);
+            follow_ups.extend(Box::pin(known_bad::follow_ups(&self.node, &self.key, &action)).await?);
+        }
+        let events = self.node.proposer.propose_followed_by(command, Some(action), follow_ups).await?;
+        drop(saves);
         let put = events.iter().find_map(|event| match event {
             Event::CorpusPut { corpus, created } => Some((*corpus, *created)),
             _ => None,
         });
         put.ok_or_else(|| Status::internal("the command did not create or update the corpus"))
+    }
+
+    /// Returns whether the current state would accept `command`.
+    fn is_acceptable(&self, command: &Command) -> bool {
+        let (index, mut state) = self.node.replica.view.clone_state();
+        let events = state.apply(Stamp { index, at: state.now(), first_slot: 0 }, command.clone());
+        !events.iter().any(|event| matches!(event, Event::Rejected { .. }))
+    }
+
+    /// Enables the log format for dataset values before a corpus gets other datasets, so that the change is noticed and
+    /// the first scans record their values. Does nothing while a member or all of the tenant's workers are too old.
+    async fn enable_dataset_checks(&self, before: Option<&CorpusSpec>, spec: &CorpusSpec) -> Result<(), Status> {
+        let node = &self.node;
+        let is_due = before.map_or(&[][..], |before| &before.datasets) != spec.datasets
+            && node.replica.view.read(|state| {
+                let sessions = state.sessions().map(|(id, _)| id);
+                state.format() < DATASETS_FORMAT
+                    && !node.metrics.sessions.all_lack(WorkerFeature::DatasetValues, sessions, &self.key.tenant)
+            });
+        if is_due && node.log_versions.is_readable(DATASETS_FORMAT).await {
+            node.proposer.propose(Command::EnableFormat(DATASETS_FORMAT), None).await?;
+        }
+        Ok(())
     }
 
     /// Returns a command that enables the log format for archive formats, if `is_needed` and every member reads it.

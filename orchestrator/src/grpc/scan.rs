@@ -17,8 +17,8 @@ use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetArtifact, RulesetKey, RulesetVersion, Timestamp};
 
 use super::{
-    author, catch_up::Behind, corpora::Change, earlier, findings, findings_list, footprint, gate, redact::Redactor,
-    replaced_findings, rules_role, ruleset, segments, views,
+    author, catch_up::Behind, corpora::Change, datasets, earlier, findings, findings_list, footprint, gate,
+    redact::Redactor, replaced_findings, rules_role, ruleset, segments, views,
 };
 use crate::{
     artifacts, audit,
@@ -42,6 +42,7 @@ type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// The inputs of a watch's last message that can change without a log entry.
 struct Unlogged {
     datasets_revision: u64,
+    reports_revision: u64,
     stalls_revision: u64,
     progress: ProgressSnapshot,
 }
@@ -50,6 +51,7 @@ impl Unlogged {
     fn is_current(&self, node: &Node) -> bool {
         let sessions = &node.metrics.sessions;
         sessions.datasets_revision() == self.datasets_revision
+            && node.dataset_warnings.revision() == self.reports_revision
             && sessions.stalls.revision() == self.stalls_revision
             && sessions.progress.is_current(&self.progress)
     }
@@ -103,7 +105,8 @@ impl scan_server::Scan for Service {
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         reserve(footprint::corpora(&state, &tenant)).await?;
         let corpora = state.corpora().filter(|(_, corpus)| gate::is_listed(&state, &tenant, &corpus.key.tenant));
-        let corpora = corpora.map(|(id, corpus)| views::corpus(&self.0, &state, id, corpus)).collect();
+        let mut corpora: Vec<_> = corpora.map(|(id, corpus)| views::corpus(&self.0, &state, id, corpus)).collect();
+        Box::pin(datasets::describe_corpora(&self.0, &state, &mut corpora)).await;
         Ok(Response::new(v1::ListCorporaResponse { corpora }))
     }
 
@@ -195,7 +198,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::HuntAgainRequest>,
     ) -> Result<Response<v1::HuntAgainResponse>, Status> {
         let (caller, request) = admit(request)?;
-        let v1::HuntAgainRequest { ruleset, corpus, exceptions_only, answered_before_ms, datasets_only: _ } = request;
+        let v1::HuntAgainRequest { ruleset, corpus, exceptions_only, answered_before_ms, datasets_only } = request;
         let ruleset = RulesetKey::try_from(ruleset.ok_or_else(ConvertError::missing("ruleset"))?)?;
         let corpus = Some(corpus).filter(|name| !name.is_empty()).map(Name::new).transpose();
         let corpus = corpus.map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -206,6 +209,10 @@ impl scan_server::Scan for Service {
             gate::check_write(state, &ruleset.tenant)?;
             rescan::select_hunts(state, &ruleset, corpus)
         })?;
+        if datasets_only {
+            let segments = self.0.rescans.check_datasets(hunts, action).await?;
+            return Ok(Response::new(v1::HuntAgainResponse { segments, checks_datasets: true }));
+        }
         let scope = match (exceptions_only, answered_before_ms) {
             (true, _) => self.0.rescans.widest_exception_scope().await,
             (false, 0) => RescanScope::Everything { before: Timestamp(u64::MAX) },
@@ -254,6 +261,7 @@ impl scan_server::Scan for Service {
         views::explain_waits(&state, self.0.replica.view.time(), &mut response.hunts);
         views::flag_outdated_workers(&state, &self.0.metrics.sessions, &mut response.hunts);
         views::flag_awaited_datasets(&state, &self.0.metrics.sessions, &mut response.hunts);
+        datasets::describe_hunts(&self.0, &state, &mut response.hunts);
         super::attention::flag_overdue_listings(&self.0.metrics.sessions.stalls, &mut response.hunts);
         super::attention::count_changing_files(&self.0.metrics.changing_files, &mut response.hunts);
         if count_without_action {
@@ -293,6 +301,7 @@ impl scan_server::Scan for Service {
                     {}
                 }
                 let datasets_revision = node.metrics.sessions.datasets_revision();
+                let reports_revision = node.dataset_warnings.revision();
                 let stalls_revision = node.metrics.sessions.stalls.revision();
                 applied.borrow_and_update();
                 let (index, state) = match gate::read_snapshot(&node, &tenant).await {
@@ -309,16 +318,15 @@ impl scan_server::Scan for Service {
                 let mut hunts = views::hunts(index, &state, &tenant, include_superseded);
                 views::flag_outdated_workers(&state, &node.metrics.sessions, &mut hunts.hunts);
                 views::flag_awaited_datasets(&state, &node.metrics.sessions, &mut hunts.hunts);
+                datasets::describe_hunts(&node, &state, &mut hunts.hunts);
                 super::attention::flag_overdue_listings(&node.metrics.sessions.stalls, &mut hunts.hunts);
                 super::attention::count_changing_files(&node.metrics.changing_files, &mut hunts.hunts);
                 node.read_budgets.explain(&mut hunts.hunts);
                 let progress = node.metrics.sessions.progress.add_to(&state, &mut hunts.hunts);
                 redactor.hunts(&state, &mut hunts.hunts);
                 let behind = if expedite_caught_up { Behind::new(&state, &hunts.hunts) } else { Behind::default() };
-                Some((
-                    Ok(hunts),
-                    (node, applied, Some((Unlogged { datasets_revision, stalls_revision, progress }, behind))),
-                ))
+                let seen = Unlogged { datasets_revision, reports_revision, stalls_revision, progress };
+                Some((Ok(hunts), (node, applied, Some((seen, behind)))))
             }
         });
         Ok(Response::new(hunts.take_until(stop.cancelled_owned()).boxed()))
@@ -423,6 +431,7 @@ impl Service {
         let artifact = self.0.artifacts.store_hashed(&key, digest, sent).await?;
         let source_bytes = artifact.source_bytes() as u64;
         let units = artifact.unit_digests();
+        let uses_known_bad = rules::uses_known_bad(&artifact.sources);
         let call = if base_version.is_some() { "Rules/Save" } else { "Scan/PutRuleset" };
         let action = caller.audit_action(call).about(&key.tenant, &key.name).with_digest(digest);
         let by = self.0.log_versions.is_readable(AUTHORS_FORMAT).await.then_some(author);
@@ -439,8 +448,18 @@ impl Service {
             None => (None, Some(self.0.artifacts.ruleset_saves.read().await)),
         };
         let tenant = key.tenant.clone();
-        let command =
-            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine, conventions, by };
+        let command = Command::PutRuleset {
+            key,
+            digest,
+            units,
+            corpora,
+            source_bytes,
+            priority,
+            engine,
+            conventions,
+            uses_known_bad,
+            by,
+        };
         let proposed = Instant::now();
         let events = self.0.proposer.propose(command, Some(action)).await?;
         tracing::debug!(%tenant, %digest, elapsed = ?proposed.elapsed(), "ruleset version committed");

@@ -181,7 +181,7 @@ pub(crate) fn corpus(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) 
         datasets: corpus.spec.datasets.iter().map(ToString::to_string).collect(),
         include: corpus.spec.include.clone(),
         exclude: corpus.spec.exclude.clone(),
-        dataset_notes: node.dataset_warnings.for_datasets(&corpus.key.tenant, &corpus.spec.datasets),
+        dataset_notes: super::datasets::notes(node, &corpus.key.tenant, &corpus.spec),
         missing_datasets: node.dataset_warnings.missing(&corpus.key.tenant, &corpus.spec.datasets),
         archives: corpus.spec.archives.map(Into::into),
         features: Some((&corpus.spec).into()),
@@ -369,9 +369,10 @@ pub(crate) fn flag_outdated_workers(state: &State, sessions: &Sessions, hunts: &
                 types::RuleSupport::Libyara => {}
                 types::RuleSupport::YaraX => hunt.needs_yara_x = all_lack(WorkerFeature::YaraX),
                 types::RuleSupport::Conventions => hunt.needs_conventions = all_lack(WorkerFeature::Conventions),
+                types::RuleSupport::KnownBad => hunt.needs_dataset_values |= all_lack(WorkerFeature::DatasetValues),
             }
         }
-        hunt.needs_newer_workers |= hunt.needs_yara_x || hunt.needs_conventions;
+        hunt.needs_newer_workers |= hunt.needs_yara_x || hunt.needs_conventions || hunt.needs_dataset_values;
     }
 }
 
@@ -425,6 +426,7 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         needs_newer_workers: false,
         needs_yara_x: false,
         needs_conventions: false,
+        needs_dataset_values: false,
         no_rules: false,
         awaited_datasets: Vec::new(),
         uncommitted_files: 0,

@@ -59,6 +59,7 @@ impl worker_server::Worker for Service {
             node.observations.record_stranded_worker();
         }
         node.replica.wait_for_clock().await?;
+        let records_values = hello.capabilities.is_some_and(|capabilities| capabilities.dataset_values);
         let worker = Registration { hello, tenant: tenant.clone() };
         let _ = node.storage.await_adoption().await; // without storage, the worker's jobs fail and are retried
         let (to_worker, from_driver) = mpsc::channel(QUEUE_CAPACITY);
@@ -69,7 +70,7 @@ impl worker_server::Worker for Service {
         let stop = node.stop.clone();
         let tasks = node.tasks.clone();
         tasks.spawn(async move {
-            let warnings = node.dataset_warnings.register(name.clone(), tenant);
+            let warnings = node.dataset_warnings.register(name.clone(), tenant, records_values);
             let mut stopped = pin!(stop.cancelled()); // created once, because all streams contend on the same token
             loop {
                 let message = tokio::select! {

@@ -9,12 +9,15 @@ use types::Exception;
 pub(super) fn keep_reasons(state: &State, command: &mut Command) -> Option<()> {
     let Command::SettleAttempt { lease, results } = command else { return None };
     let Work::Scan { corpus, segment, targets } = &state.lease(*lease)?.work else { return None };
-    let stored = state.corpus(*corpus).filter(|corpus| corpus.spec.archives.is_some())?;
+    let stored = state.corpus(*corpus)?;
     for result in results {
         let AttemptResult::Done(done) = &mut result.outcome else { continue };
         let Some(coverage) = state.coverage(*corpus, result.ruleset) else { continue };
         let Some(reasons) = coverage.reasons_of(*segment) else { continue };
         let Some(target) = targets.iter().find(|target| target.ruleset == result.ruleset) else { continue };
+        if stored.spec.archives.is_none() && !coverage.is_check(*segment, target) {
+            continue;
+        }
         let repeated = coverage.files_to_repeat(*segment, target, stored);
         for (reason, files) in reasons.iter() {
             let kept = files.difference(&repeated).copied();
@@ -59,12 +62,15 @@ pub(super) fn limit_results(command: &mut Command, max_bytes: usize) -> usize {
     }
 }
 
-/// Removes the searched and skipped bytes and the packed programs from a scan's results until every member can read
-/// them. Both were added in the same log format.
+/// Removes the dataset values, the searched and skipped bytes and the packed programs from a job's results until every
+/// member can read them.
 ///
 /// Older fields are removed earlier, in [`crate::cluster::log_version`], as soon as a message arrives. That needs only
 /// the members' negotiated format, whereas these fields wait until the state has recorded theirs.
 pub(super) fn downgrade(state: &State, command: &mut Command) {
+    if state.format() < scheduling::DATASETS_FORMAT {
+        command.remove_dataset_values();
+    }
     let Command::SettleAttempt { results, .. } = command else { return };
     if state.format() >= scheduling::EVIDENCE_FORMAT {
         return;

@@ -4,7 +4,7 @@ use protocol::{ConvertError, v1};
 use scheduling::{CompactionResult, MergeSource, MergeTarget, MergedResult, State};
 use types::{CorpusId, IdentityLevel, LeaseId, RulesetId};
 
-use super::job::version_ref;
+use super::{dataset_values, job::version_ref};
 
 /// Builds the job message for the compaction that runs under `lease`.
 pub(super) fn job(state: &State, lease: LeaseId) -> Option<v1::CompactJob> {
@@ -45,12 +45,16 @@ fn target(state: &State, corpus: CorpusId, target: &MergeTarget) -> Option<v1::C
         has_gaps: input.has_rule_failures,
         excepted: coverage.excepted_of(input.segment).map(|(file, _)| file.0).collect(),
     });
+    let values = target.values.iter().map(|(segment, object)| v1::CompactValues {
+        segment: segment.0,
+        object: Some(dataset_values::reference(*object)),
+    });
     Some(v1::CompactTarget {
         ruleset_id: target.ruleset.0,
         ruleset: Some((&ruleset.key).into()),
         version: Some(version_ref(ruleset, target.version)?),
         inputs: inputs.collect(),
-        values: Vec::new(),
+        values: values.collect(),
     })
 }
 
@@ -58,6 +62,7 @@ pub(super) fn result(done: v1::CompactionDone) -> Result<CompactionResult, Conve
     let segment = done.segment.ok_or_else(ConvertError::missing("segment"))?.descriptor()?;
     let results = done.results.into_iter().map(|result| MergedResult {
         ruleset: RulesetId(result.ruleset_id),
+        values: dataset_values::object(result.values()),
         matched: result.matched,
         findings: result.findings,
         rule_failures: result.gaps.map_or(0, |gaps| gaps.files),

@@ -10,14 +10,18 @@ use std::{
 };
 
 use protocol::v1;
-use types::{Digest, Lock as _, Name, Tenant};
+use types::{Lock as _, Name, Tenant};
+
+use super::served_datasets::{Served, ServedDatasets, WorkerView, Workers};
 
 /// Maximum number of warnings kept per worker.
 const MAX_WARNINGS: usize = 64;
 const MAX_CHARS: usize = 500;
-/// Maximum number of dataset versions kept per worker, and the length above which a digest replaces one.
-const MAX_VERSIONS: usize = 1_024;
-const MAX_VERSION_BYTES: usize = 128;
+/// Maximum number of datasets whose versions are kept per worker.
+const MAX_DATASETS: usize = 1_024;
+/// Maximum number of versions or variables kept per dataset, and the maximum length of each.
+const MAX_TEXTS: usize = 16;
+const MAX_TEXT_BYTES: usize = 128;
 /// Maximum number of workers named for a missing dataset.
 const MAX_NAMED_WORKERS: usize = 3;
 const UNKNOWN_DATASET: &str = "no worker has an address for this dataset, so its lookups are unavailable; add it to \
@@ -31,6 +35,8 @@ pub(crate) struct DatasetWarnings(Mutex<Streams>);
 #[derive(Default)]
 struct Streams {
     last_id: u64,
+    /// Grows whenever `reports` changes.
+    revision: u64,
     reports: BTreeMap<u64, WorkerReport>,
 }
 
@@ -43,8 +49,9 @@ struct WorkerReport {
     /// The part of `datasets` that the worker still waits for.
     starting: BTreeSet<String>,
     warnings: Vec<v1::DatasetNote>,
-    /// Each served version, after the name of its dataset.
-    versions: Vec<(Name, String)>,
+    /// Whether the worker records the dataset values that rules see.
+    records_values: bool,
+    served: BTreeMap<String, v1::ServedDataset>,
 }
 
 impl WorkerReport {
@@ -63,6 +70,11 @@ impl WorkerReport {
     fn is_down(&self, dataset: &Name) -> bool {
         self.warnings.iter().any(|note| note.passing && note.dataset == dataset.as_str())
     }
+
+    fn view(&self, dataset: &Name) -> WorkerView<'_> {
+        let is_up = !self.starting.contains(dataset.as_str()) && !self.is_down(dataset);
+        WorkerView { report: self.served.get(dataset.as_str()), is_up }
+    }
 }
 
 impl Streams {
@@ -77,13 +89,19 @@ pub(crate) struct Registration<'n> {
     stream: u64,
     worker: String,
     tenant: Option<Tenant>,
+    records_values: bool,
 }
 
 impl DatasetWarnings {
-    pub(crate) fn register(&self, worker: String, tenant: Option<Tenant>) -> Registration<'_> {
+    pub(crate) fn register(&self, worker: String, tenant: Option<Tenant>, records_values: bool) -> Registration<'_> {
         let mut streams = self.0.locked();
         streams.last_id += 1;
-        Registration { warnings: self, stream: streams.last_id, worker, tenant }
+        Registration { warnings: self, stream: streams.last_id, worker, tenant, records_values }
+    }
+
+    /// Returns a number that changes with the report of any worker.
+    pub(crate) fn revision(&self) -> u64 {
+        self.0.locked().revision
     }
 
     /// Returns the distinct warnings that the tenant's workers have reported for the given datasets, in the order of
@@ -142,19 +160,47 @@ impl DatasetWarnings {
         !scanning.is_empty() && !scanning.iter().any(|report| datasets.iter().any(|name| report.is_down(name)))
     }
 
-    /// Returns a text that identifies the set of a dataset's versions that the tenant's workers see, or `None` if they
-    /// report none.
-    pub(crate) fn version(&self, tenant: &Tenant, dataset: &Name) -> Option<String> {
+    /// Returns the state of a corpus's `datasets`, according to the tenant's workers that would check them.
+    pub(crate) fn served(&self, tenant: &Tenant, datasets: &[Name]) -> ServedDatasets {
         let streams = self.0.locked();
-        let all = streams.reports.values().filter(|report| report.serves(tenant)).flat_map(|report| &report.versions);
-        let versions: BTreeSet<_> = all.filter(|(name, _)| name == dataset).map(|(_, it)| it.as_str()).collect();
-        (!versions.is_empty()).then(|| shorten(&Vec::from_iter(versions).join(",")))
+        let mut reports = streams.of(tenant);
+        let has_workers = !reports.is_empty();
+        reports.retain(|report| report.records_values);
+        let workers = match (has_workers, reports.is_empty()) {
+            (false, _) => Workers::None,
+            (true, true) => Workers::Older,
+            (true, false) => Workers::Capable,
+        };
+        // The planner gives all scans to the workers that have all datasets, if there are any.
+        if reports.iter().any(|report| report.has_all(datasets)) {
+            reports.retain(|report| report.has_all(datasets));
+        }
+        let combine = |name: &Name| {
+            let mut having: Vec<_> = reports.iter().filter(|report| report.has(name)).collect();
+            // A worker gets no scans while it waits for a dataset, so it need not delay the others.
+            if having.iter().any(|report| !report.starting.contains(name.as_str())) {
+                having.retain(|report| !report.starting.contains(name.as_str()));
+            }
+            Served::new(name.clone(), &having.iter().map(|report| report.view(name)).collect::<Vec<_>>())
+        };
+        ServedDatasets { workers, datasets: datasets.iter().map(combine).collect() }
     }
 }
 
-/// Replaces a long version with its digest. Truncating it could hide a change.
-fn shorten(version: &str) -> String {
-    if version.len() > MAX_VERSION_BYTES { Digest::of(version.as_bytes()).to_string() } else { version.to_owned() }
+/// Removes the texts that are too long or unfit for a terminal. Such a version counts as unknown, because altering it
+/// could hide a change.
+fn sanitize(served: &v1::ServedDataset) -> v1::ServedDataset {
+    let is_valid = |text: &&String| text.len() <= MAX_TEXT_BYTES && !text.contains(char::is_control);
+    let keep_valid = |texts: &[String]| texts.iter().filter(is_valid).take(MAX_TEXTS).cloned().collect();
+    v1::ServedDataset {
+        dataset: served.dataset.clone(),
+        versions: keep_valid(&served.versions),
+        version: if is_valid(&&served.version) { served.version.clone() } else { String::new() },
+        is_unversioned: served.is_unversioned,
+        key_loss: served.key_loss,
+        sampled: (served.sampled.as_ref())
+            .map(|sampled| v1::SampledVariables { variables: keep_valid(&sampled.variables) }),
+    }
 }
 
 impl Registration<'_> {
@@ -166,25 +212,27 @@ impl Registration<'_> {
             note: note.note.chars().take(MAX_CHARS).map(|char| if char.is_control() { ' ' } else { char }).collect(),
         };
         let warnings = surveyed.notes.iter().take(MAX_WARNINGS).map(bounded).collect();
-        let versions = surveyed.served.iter().flat_map(|it| it.versions.iter().map(move |version| (it, version)));
-        let versions = versions.take(MAX_VERSIONS).filter(|(_, version)| !version.is_empty());
+        let served = surveyed.served.iter().take(MAX_DATASETS).map(sanitize);
         let report = WorkerReport {
             worker: self.worker.clone(),
             tenant: self.tenant.clone(),
             datasets: surveyed.datasets.iter().cloned().collect(),
             starting: surveyed.states.iter().flat_map(|states| &states.starting).cloned().collect(),
             warnings,
-            versions: versions
-                .filter_map(|(it, version)| Some((it.dataset.parse::<Name>().ok()?, shorten(version))))
-                .collect(),
+            records_values: self.records_values,
+            served: served.map(|served| (served.dataset.clone(), served)).collect(),
         };
-        self.warnings.0.locked().reports.insert(self.stream, report);
+        let mut streams = self.warnings.0.locked();
+        streams.reports.insert(self.stream, report);
+        streams.revision += 1;
     }
 }
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.warnings.0.locked().reports.remove(&self.stream);
+        let mut streams = self.warnings.0.locked();
+        streams.reports.remove(&self.stream);
+        streams.revision += 1;
     }
 }
 
@@ -217,7 +265,8 @@ mod tests {
     #[test]
     fn returns_distinct_warnings_for_requested_datasets() {
         let warnings = DatasetWarnings::default();
-        let (first, second) = (warnings.register(String::new(), None), warnings.register(String::new(), None));
+        let (first, second) =
+            (warnings.register(String::new(), None, true), warnings.register(String::new(), None, true));
         assert_eq!(warnings_for(&warnings, &["a"]), [""; 0], "no worker has reported yet");
         first.replace(&surveyed(&["a", "b"], &[("a", "odd keys"), ("b", "away")]));
         second.replace(&surveyed(&["a"], &[("a", "odd keys")]));
@@ -232,7 +281,8 @@ mod tests {
             let missing = warnings.missing(&Tenant::default(), &names);
             missing.iter().map(|missing| format!("{} {}", missing.dataset, missing.workers.join(" "))).collect()
         };
-        let (first, second) = (warnings.register("one".to_owned(), None), warnings.register("two".to_owned(), None));
+        let (first, second) =
+            (warnings.register("one".to_owned(), None, true), warnings.register("two".to_owned(), None, true));
         assert_eq!(missing(), [""; 0]);
         first.replace(&surveyed(&["a"], &[]));
         assert_eq!(missing(), ["b one"]);
@@ -247,7 +297,7 @@ mod tests {
     fn dataset_is_served_unless_it_is_missing_starting_or_down() {
         let warnings = DatasetWarnings::default();
         let is_served = || warnings.are_served(&Tenant::default(), &[Name::new("a").unwrap()]);
-        let (old, new) = (warnings.register(String::new(), None), warnings.register(String::new(), None));
+        let (old, new) = (warnings.register(String::new(), None, true), warnings.register(String::new(), None, true));
         old.replace(&surveyed(&[], &[]));
         assert!(!is_served());
         let states = Some(v1::DatasetStates { ready: Vec::new(), starting: vec!["a".to_owned()] });
@@ -265,8 +315,8 @@ mod tests {
     fn dedicated_worker_warns_only_its_tenant() {
         let warnings = DatasetWarnings::default();
         let (own, other) = (
-            warnings.register(String::new(), Some(Tenant::default())),
-            warnings.register(String::new(), Some("red".parse().unwrap())),
+            warnings.register(String::new(), Some(Tenant::default()), true),
+            warnings.register(String::new(), Some("red".parse().unwrap()), true),
         );
         own.replace(&surveyed(&["a"], &[("a", "ours")]));
         other.replace(&surveyed(&["a"], &[("a", "theirs")]));
@@ -274,32 +324,36 @@ mod tests {
     }
 
     #[test]
-    fn version_identifies_the_set_that_the_tenants_workers_see() {
+    fn only_the_workers_that_would_check_a_corpus_decide_its_versions() {
         let warnings = DatasetWarnings::default();
-        let version = |dataset: &str| warnings.version(&Tenant::default(), &dataset.parse().unwrap());
-        let worker = |tenant: Option<&str>, version: &str| {
-            let served = vec![v1::ServedDataset {
-                dataset: "a".to_owned(),
-                versions: vec![version.to_owned()],
-                ..Default::default()
-            }];
-            let stream = warnings.register(String::new(), tenant.map(|tenant| tenant.parse().unwrap()));
-            stream.replace(&v1::SurveyedDatasets { served, ..Default::default() });
+        let names = ["a", "b"].map(|name| Name::new(name).unwrap());
+        let state = || {
+            let served = warnings.served(&Tenant::default(), &names);
+            (served.workers, served.datasets[0].version_to_record().map(str::to_owned))
+        };
+        let worker = |tenant: Option<&str>, records_values, datasets: &[&str], version: &str| {
+            let served = v1::ServedDataset { dataset: "a".into(), version: version.into(), ..Default::default() };
+            let stream = warnings.register(String::new(), tenant.map(|tenant| tenant.parse().unwrap()), records_values);
+            stream.replace(&v1::SurveyedDatasets { served: vec![served], ..surveyed(datasets, &[]) });
             stream
         };
-        let _workers = [worker(None, "2"), worker(None, "2"), worker(Some("red"), "3")];
-        let lagging = worker(None, "1");
-        assert_eq!((version("a").as_deref(), version("b")), (Some("1,2"), None));
-        drop(lagging);
-        assert_eq!(version("a").as_deref(), Some("2"));
-        let _long = worker(None, &"x".repeat(128));
-        assert_eq!(version("a").unwrap().len(), 64);
+        let _foreign = worker(Some("red"), true, &["a", "b"], "1");
+        assert_eq!(state(), (Workers::None, None));
+        let _older = worker(None, false, &["a", "b"], "2");
+        assert_eq!(state(), (Workers::Older, None));
+        let _partial = worker(None, true, &["a"], "3");
+        assert_eq!(state(), (Workers::Capable, Some("3".to_owned())));
+        let complete = worker(None, true, &["a", "b"], "4");
+        assert_eq!(state(), (Workers::Capable, Some("4".to_owned())));
+        drop(complete);
+        let _garbled = worker(None, true, &["a", "b"], "5\u{1b}[2J");
+        assert_eq!(state(), (Workers::Capable, None));
     }
 
     #[test]
     fn warnings_are_removed_with_their_stream() {
         let warnings = DatasetWarnings::default();
-        let stream = warnings.register(String::new(), None);
+        let stream = warnings.register(String::new(), None, true);
         stream.replace(&surveyed(&["a"], &[("a", "odd keys")]));
         stream.replace(&surveyed(&["a"], &[]));
         assert_eq!(warnings_for(&warnings, &["a"]), [""; 0]);

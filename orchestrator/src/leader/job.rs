@@ -10,7 +10,7 @@ use scheduling::{
 use store::keys;
 use types::{CorpusId, FileOrdinal, LeaseId, RulesetVersion, SegmentOrdinal, SessionId, Tenant};
 
-use super::identities;
+use super::{dataset_values, identities};
 
 /// The first log format whose readers know the new name of a finding's renamed rule. An older leader would apply the
 /// policy of the former name to its alerts.
@@ -159,7 +159,7 @@ fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]
         results_epoch: results_epoch(state, id, targets),
         may_reuse_results: !is_full_rescan,
         is_full_rescan,
-        recorded_datasets: None,
+        recorded_datasets: dataset_values::recorded(corpus),
     })
 }
 
@@ -256,7 +256,7 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
         follows_renames: state.format() >= RENAMES_FORMAT,
         is_query: ruleset.is_query(),
         packed: Vec::new(), // the same for all targets, so the caller sets it
-        values: None,
+        values: dataset_values::request(state.corpus(corpus)?, coverage, segment, target),
     })
 }
 
@@ -294,6 +294,6 @@ pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
         is_gated: corpus.spec.is_gated(),
         created_at_ms: corpus.created_at.0,
         identity_level: 0, // only scan and index jobs write identities
-        dataset_roles: None,
+        dataset_roles: v1::DatasetRoles::if_any(&corpus.spec.dataset_roles),
     })
 }

@@ -13,6 +13,7 @@
 mod archives;
 mod changes;
 mod compaction;
+mod dataset_values;
 pub(crate) mod dataset_warnings;
 pub(crate) mod demand;
 mod events;
@@ -30,6 +31,7 @@ mod planning;
 mod proposal;
 mod replaced;
 mod rescan_backoff;
+pub(crate) mod served_datasets;
 mod sessions;
 mod stalls;
 mod state;
@@ -136,8 +138,20 @@ pub(crate) struct Registration {
 /// A channel that returns a command's resulting events to the caller that proposed the command.
 type Reply = oneshot::Sender<Result<Vec<Event>, Error>>;
 
+/// A command that directly follows a caller's own, with its audit record if it has one.
+pub(crate) struct FollowUp {
+    pub(crate) command: Command,
+    pub(crate) action: Option<AuditAction>,
+}
+
+impl From<Command> for FollowUp {
+    fn from(command: Command) -> Self {
+        Self { command, action: None }
+    }
+}
+
 pub(crate) enum Input {
-    Propose { command: Command, action: Option<Box<AuditAction>>, follow_ups: Vec<Command>, reply: Reply },
+    Propose { command: Command, action: Option<Box<AuditAction>>, follow_ups: Vec<FollowUp>, reply: Reply },
     Attach { worker: Registration, to_worker: ToWorker, reply: oneshot::Sender<Result<Attached, Error>> },
     Worker { from: Attached, message: v1::worker_message::Message },
     Notify { corpus: CorpusId, notice: Notice, reply: HintReply },
@@ -163,7 +177,7 @@ impl Handle {
         &self,
         command: Command,
         action: Option<AuditAction>,
-        follow_ups: Vec<Command>,
+        follow_ups: Vec<FollowUp>,
     ) -> Result<Vec<Event>, Error> {
         let (reply, result) = oneshot::channel();
         self.send(Input::Propose { command, action: action.map(Box::new), follow_ups, reply }).await?;

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use types::{CorpusId, LeaseId, Name, SessionId};
 
 use super::{
-    Attached, Config, Error, KeyCheck, Registration, ToWorker, archives,
+    Attached, Config, Error, FollowUp, KeyCheck, Registration, ToWorker, archives,
     changes::ChangedFiles,
     events::{Events, HintReply, Notice, Sender, has_look_ups},
     hints::{Changes, HintError},
@@ -80,7 +80,7 @@ impl LeaderState {
         &mut self,
         command: Command,
         action: Option<Box<AuditAction>>,
-        follow_ups: Vec<Command>,
+        follow_ups: Vec<FollowUp>,
         reply: oneshot::Sender<Result<Vec<Event>, Error>>,
     ) {
         if self.queue.len() >= MAX_QUEUE {
@@ -92,9 +92,9 @@ impl LeaderState {
             return;
         }
         self.queue.push_back((command, Origin::Caller { action, reply }));
-        for command in follow_ups {
+        for FollowUp { command, action } in follow_ups {
             let (reply, _) = oneshot::channel();
-            self.queue.push_back((command, Origin::Caller { action: None, reply }));
+            self.queue.push_back((command, Origin::Caller { action: action.map(Box::new), reply }));
         }
     }
 
@@ -230,6 +230,7 @@ impl LeaderState {
         );
         self.metrics.sessions.set_feature(attached.session, WorkerFeature::YaraX, capabilities.yara_x);
         self.metrics.sessions.set_feature(attached.session, WorkerFeature::Conventions, capabilities.conventions);
+        self.metrics.sessions.set_feature(attached.session, WorkerFeature::DatasetValues, capabilities.dataset_values);
         self.metrics.sessions.set_feature(attached.session, WorkerFeature::Containers, capabilities.containers);
         self.metrics.sessions.set_feature(attached.session, WorkerFeature::LargeFiles, capabilities.large_files);
         self.metrics.sessions.set_feature(
@@ -747,6 +748,7 @@ impl LeaderState {
             | Event::ListingSettled { .. }
             | Event::NodeAllocated { .. }
             | Event::RescanScheduled { .. }
+            | Event::DatasetsUpdated { .. }
             | Event::ReplayQueued { .. }
             | Event::Rejected { .. } => {}
         }

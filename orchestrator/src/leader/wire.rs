@@ -114,6 +114,7 @@ fn ruleset_result(result: v1::RulesetResult) -> Result<RulesetResult, ConvertErr
                 index: index_report(&done),
                 index_excluded: done.index_excluded,
                 reused_files: done.reused_files,
+                values: done.values.map(super::dataset_values::result),
                 packed: done.packed.iter().map(|packed| (types::FileOrdinal(packed.file), packed.programs)).collect(),
                 matched: done.matched,
                 findings: done.findings,

@@ -42,6 +42,9 @@ pub(crate) async fn list_as_replaced(store: &Store, state: &State, key: &Ruleset
         for (segment, object) in coverage.findings() {
             objects.push(keys::findings(key, object.version, &corpus.key, segment, object.lease));
         }
+        for (segment, object) in coverage.values_objects() {
+            objects.push(keys::dataset_values(key, object.version, &corpus.key, segment, object.lease));
+        }
     }
     for listed in objects.chunks(MAX_LISTED) {
         let text = listed.join("\n").into_bytes();

@@ -47,6 +47,19 @@ impl Rescans {
         Ok(segments.sum())
     }
 
+    /// Requests a check of the dataset values that `hunts` saw. Returns the number of segments that will be checked.
+    pub(crate) async fn check_datasets(
+        &self,
+        mut hunts: Vec<(CorpusId, RulesetId)>,
+        action: AuditAction,
+    ) -> Result<u64, Status> {
+        // A request without any effect must not add a log entry that older releases cannot read.
+        self.replica.view.read(|state| {
+            hunts.retain(|(id, _)| state.corpus(*id).is_some_and(|corpus| !corpus.spec.datasets.is_empty()));
+        });
+        self.request(hunts, RescanScope::Datasets, Some(action)).await
+    }
+
     /// Returns the scope for rescanning files that were not fully scanned. Chooses the widest scope that all members
     /// support.
     ///
@@ -56,18 +69,6 @@ impl Rescans {
             Ok(()) => RescanScope::Incomplete,
             Err(_) => RescanScope::Exceptions { kinds: Exception::ALL.to_vec(), automatic: false },
         }
-    }
-
-    /// Commits a command that changes a corpus's file size or archive limits. Also commits the rescans that the new
-    /// limits require. Returns the command's events.
-    pub(crate) async fn change_limits(
-        &self,
-        put: Command,
-        action: AuditAction,
-        is_size_raised: bool,
-    ) -> Result<Vec<Event>, Status> {
-        let rescans = self.plan_rescans(&put, is_size_raised).unwrap_or_default();
-        self.proposer.propose_followed_by(put, Some(action), rescans).await
     }
 
     /// Repeats the backfill of every segment of a corpus. The jobs read only the files that lack a hash.
@@ -83,11 +84,11 @@ impl Rescans {
         Ok(())
     }
 
-    /// Predicts the rescans that the corpus update `put` will require, so that they can be proposed together with it.
+    /// Predicts the rescans that the new limits in `put` will require, so that they can be proposed together with it.
     /// The leader would find them later, but until then the hunts would wrongly appear to be caught up.
     ///
     /// Returns `None` if `put` would be rejected.
-    fn plan_rescans(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
+    pub(crate) fn plan_rescans(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
         let (index, mut state) = self.replica.view.clone_state();
         let corpus = changed_corpus(&state.apply(Stamp { index, at: state.now(), first_slot: 0 }, put.clone()))?;
         let mut rescans = ArchiveRescans::due_by_limits(&state, corpus);

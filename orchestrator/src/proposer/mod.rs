@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::{
     cluster::{LogVersions, Replica},
-    leader::{Error, Handle},
+    leader::{Error, FollowUp, Handle},
 };
 use actions::ActionPreparer;
 
@@ -50,15 +50,20 @@ impl Proposer {
         &self,
         command: Command,
         action: Option<AuditAction>,
-        follow_ups: Vec<Command>,
+        mut follow_ups: Vec<FollowUp>,
     ) -> Result<Vec<Event>, Status> {
-        let format = follow_ups.iter().map(Command::format).fold(command.format(), u32::max);
+        let format = follow_ups.iter().map(|follow_up| follow_up.command.format()).fold(command.format(), u32::max);
         self.log_versions.require_format(format).await?;
         self.replica.wait_for_clock().await?;
         let action = match action {
             Some(action) => self.actions.prepare(action, &command).await?,
             None => None,
         };
+        for follow_up in &mut follow_ups {
+            if let Some(action) = follow_up.action.take() {
+                follow_up.action = Box::pin(self.actions.prepare(action, &follow_up.command)).await?;
+            }
+        }
         let (_guard, command) = match command.is_push() {
             true => (Some(self.pushes.lock().await), Box::pin(self.compact_push(command)).await),
             false => (None, command),

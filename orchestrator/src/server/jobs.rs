@@ -9,10 +9,12 @@ use crate::{
     config::Config,
     jobs::{Failure, Job, Pass, Scope, Spec},
     leader::watches::tenants_needing_workers,
-    maintenance::{effects, failed_lookups, hash_index, reopen, reports, retention, scrub, shared_segments, too_large},
+    maintenance::{
+        dataset_checks, effects, failed_lookups, hash_index, reopen, reports, retention, scrub, shared_segments,
+        too_large,
+    },
     node::Node,
     records, storage,
-    verdicts::datasets,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -159,6 +161,11 @@ impl List<'_> {
                 Box::pin(retries.step(&node.replica, &node.dataset_warnings, &node.rescans))
             });
         }
+        let spec = Spec { max_backoff: SECOND, ..leader("dataset_versions", SECOND / 10) };
+        self.add(spec, |node, progress: &mut dataset_checks::Progress, pass| {
+            node.dataset_checks.step(&node.dataset_warnings, progress, pass);
+            Box::pin(std::future::ready(Ok(())))
+        });
         self.add(leader("query_expiry", MINUTE), |node, (), pass| {
             Box::pin(crate::maintenance::queries::expire(&node.replica, &node.proposer, &node.storage.store, pass))
         });
@@ -189,10 +196,6 @@ impl List<'_> {
             |node, (), _| Box::pin(node.verdicts.gates.step(&node.replica, &node.storage.store, &node.on_demand)),
             |node| node.verdicts.gates.clear(),
         );
-        self.add(leader("dataset_versions", SECOND / 4), |node, (), pass| {
-            pass.next_in(Duration::ZERO); // the step does its own waiting
-            Box::pin(datasets::step(&node.replica, &node.proposer, &node.dataset_warnings, &node.verdicts.new_gate))
-        });
     }
 
     /// Adds the jobs that have their own loops, because they react to events or run many tasks at once. Their steps

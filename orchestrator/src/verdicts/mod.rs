@@ -1,6 +1,5 @@
 //! Records the changes of verdicts in the Raft log, which queues them for destinations.
 
-pub(crate) mod datasets;
 mod health;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -9,10 +8,7 @@ use ::verdicts::Tracker;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use scheduling::{Command, Corpus, Gate, State};
 use store::Store;
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 use types::CorpusId;
 
 use self::health::GateHealth;
@@ -37,8 +33,6 @@ const MAX_CONCURRENT_STEPS: usize = 16;
 pub(crate) struct Shared {
     pub(crate) health: LoopHealth,
     pub(crate) gates: GateHealth,
-    /// Notified when the leader starts to track a corpus.
-    pub(crate) new_gate: Notify,
 }
 
 /// Keeps the verdicts of all gated corpora current while this node is the leader. Never returns.
@@ -57,10 +51,7 @@ pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store, s
         shared.health.report(stuck.iter().chain(failures.values().flatten()).next());
         // Start after the last corpus that had a step, so that busy ones cannot starve the others.
         for (id, gate) in gates.split_off(&CorpusId(last.0.saturating_add(1))).into_iter().chain(gates) {
-            let slot = trackers.entry(id).or_insert_with(|| {
-                shared.new_gate.notify_one();
-                Some(Tracker::default())
-            });
+            let slot = trackers.entry(id).or_insert_with(|| Some(Tracker::default()));
             let now = replica.view.time();
             let Some(mut tracker) = slot.take_if(|it| steps.len() < MAX_CONCURRENT_STEPS && it.has_work(&gate, now))
             else {

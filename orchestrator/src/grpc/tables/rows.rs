@@ -78,6 +78,7 @@ pub(super) const TABLES: &[Table] = &[
             "gating_rulesets",
             "max_container_bytes#",
             "scan_large_files#",
+            "dataset_roles",
         ],
         rows: corpora,
     },
@@ -161,6 +162,7 @@ pub(super) const TABLES: &[Table] = &[
             "held_files#",
             "reused_files#",
             "packed_programs#",
+            "unchecked_files#",
         ],
         rows: hunts,
     },
@@ -297,6 +299,7 @@ fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             text(json!(spec.gating_rulesets)),
             integer(spec.max_container_bytes()),
             integer(spec.scans_large_files()),
+            text(json!(spec.dataset_roles)),
         ])?;
     }
     ControlFlow::Continue(())
@@ -430,9 +433,17 @@ fn hunts(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(held_files(source.state, &hunt)),
             integer(hunt.reused_files),
             integer(hunt.packed_programs),
+            integer(unchecked_files(source.state, &hunt)),
         ])?;
     }
     ControlFlow::Continue(())
+}
+
+fn unchecked_files(state: &State, hunt: &scheduling::HuntView) -> u64 {
+    match (state.corpus(hunt.corpus_id), state.coverage(hunt.corpus_id, hunt.ruleset_id)) {
+        (Some(corpus), Some(coverage)) if hunt.unchecked_segments > 0 => coverage.unchecked_files(corpus),
+        _ => 0,
+    }
 }
 
 fn leases(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {

@@ -271,7 +271,9 @@ impl GarbageCollector<'_> {
             keys::AttemptOutput::Findings => is_referenced,
             // The state records no lease for an attempt without findings.
             keys::AttemptOutput::RuleFailures => is_referenced || coverage.done_version(*segment) == Some(*version),
-            keys::AttemptOutput::DatasetValues => true,
+            keys::AttemptOutput::DatasetValues => {
+                coverage.values_of(*segment).is_some_and(|object| (object.version, object.lease) == (*version, *lease))
+            }
         }
     }
 }
@@ -370,6 +372,37 @@ mod tests {
             released: &[],
         };
         assert_eq!(marked(&collector, &store).await, [foreign, replaced]);
+    }
+
+    #[tokio::test]
+    async fn only_the_dataset_values_of_a_segments_result_are_kept() {
+        use scheduling::{AttemptResult, Command, ScanDone, SegmentGrant, ValuesObject, ValuesResult};
+        use types::{CorpusId, RulesetId, RulesetVersion};
+
+        use crate::testing::fixtures::{SESSION, commit, set_datasets};
+
+        let (_dir, store) = store();
+        let mut state = state_with(&[("red", 1)]);
+        commit(&mut state, 100, Command::EnableFormat(scheduling::DATASETS_FORMAT));
+        set_datasets(&mut state, 101, &["nsrl"]);
+        let segment = SegmentOrdinal(0);
+        let grant = SegmentGrant { session: SESSION, corpus: CorpusId(1), segment, rulesets: vec![RulesetId(1)] };
+        commit(&mut state, 103, Command::GrantSegments { grants: vec![grant] });
+        let leases = [102, 103].map(|index| LeaseId { index, slot: 0 });
+        let values = Some(ValuesResult { object: ValuesObject::Written, ..ValuesResult::default() });
+        let outcome = AttemptResult::Done(ScanDone { values, ..ScanDone::default() });
+        commit(&mut state, 104, Command::SettleCompact { lease: leases[1], outcome, others: Vec::new() });
+
+        let ruleset = &state.ruleset(RulesetId(1)).unwrap().key;
+        let corpus = &state.corpus(CorpusId(1)).unwrap().key;
+        let [lost, current] =
+            leases.map(|lease| keys::dataset_values(ruleset, RulesetVersion(1), corpus, segment, lease));
+        for key in [&lost, &current] {
+            store.put(key, "values".into()).await.unwrap();
+        }
+        let now = Timestamp(1 << 50);
+        let collector = GarbageCollector { index: 999, state: &state, now, skew_ms: 0, retention_ms: 1, released: &[] };
+        assert_eq!(marked(&collector, &store).await, [lost]);
     }
 
     #[tokio::test]

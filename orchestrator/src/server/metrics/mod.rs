@@ -3,6 +3,7 @@
 //! All members export these metrics, but the leader's values are the most current.
 
 mod alerts;
+mod datasets;
 mod discovery;
 mod feeds;
 mod gates;
@@ -130,6 +131,7 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     tenancies::encode(&state, out)?;
     if node.replica.raft.is_leader() {
         alerts::encode(node, &state, out)?;
+        datasets::encode(node, &state, out)?;
         feeds::encode(node, &state, out)?;
         gates::encode(node, &state, out)?;
         stalls::encode(node, &state, out)?;

@@ -9,6 +9,7 @@ mod index;
 mod layout;
 mod replaced;
 mod results;
+mod values;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -66,10 +67,11 @@ impl Error {
     }
 }
 
-/// Writes the merged segment's manifest, hashes, change times, identities, findings, rule failures and content index.
+/// Writes the merged segment's manifest, hashes, change times, identities, findings, rule failures, dataset values and
+/// content index.
 ///
 /// Fails if an object of a source segment is missing or damaged, so that a merge never hides data loss. A lost content
-/// index and lost identities are tolerated, because an index job rebuilds them.
+/// index and lost identities are tolerated, because an index job rebuilds them. So are lost dataset values.
 pub(crate) async fn run(store: &Store, lease: LeaseId, job: &v1::CompactJob) -> Result<v1::CompactionDone, Error> {
     let corpus: CorpusKey = job.corpus.clone().ok_or_else(ConvertError::missing("corpus"))?.try_into()?;
     let layout = Layout::new(SegmentOrdinal(job.ordinal), &job.sources)?;

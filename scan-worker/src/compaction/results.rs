@@ -15,6 +15,7 @@ use super::{
     CONCURRENT_READS, Error,
     layout::{Layout, Source},
     put_if_some,
+    values::MergedValues,
 };
 
 /// Access to the stored findings and rule failures of one ruleset on one corpus.
@@ -35,8 +36,8 @@ struct Input<'a> {
     excepted: Vec<u32>,
 }
 
-/// Writes the merged findings and rule failures, and returns their summary. Also returns the keys of the objects
-/// that they replace, each with its segment.
+/// Writes the merged findings, rule failures and dataset values, and returns their summary. Also returns the keys of
+/// the objects that they replace, each with its segment.
 pub(super) async fn merge(
     store: &Store,
     corpus: &CorpusKey,
@@ -48,11 +49,12 @@ pub(super) async fn merge(
     let version = RulesetVersion(target.version.as_ref().ok_or_else(ConvertError::missing("version"))?.number);
     let objects = Objects { store, ruleset, corpus };
     let inputs = objects.locate(layout, version, &target.inputs).await?;
-    let (mut rows, failures) = objects.read_all(&inputs).await?;
+    let values = MergedValues::read(store, &objects.ruleset, corpus, layout, &target.values);
+    let ((mut rows, failures), values) = tokio::try_join!(objects.read_all(&inputs), values)?;
     for row in &mut rows {
         (row.version, row.segment) = (version.0, layout.ordinal.0);
     }
-    let mut replaced = Vec::new();
+    let mut replaced = values.replaced.clone();
     for &Input { source: &Source { ordinal, .. }, version, lease, findings, has_rule_failures, .. } in &inputs {
         if findings > 0 {
             replaced.push((ordinal, keys::findings(&objects.ruleset, version, corpus, ordinal, lease)));
@@ -61,14 +63,17 @@ pub(super) async fn merge(
             replaced.push((ordinal, keys::rule_failures(&objects.ruleset, version, corpus, ordinal, lease)));
         }
     }
-    let result = summarize(target.ruleset_id, &rows, &excepted(&inputs), &counted(&failures, &inputs));
+    let mut result = summarize(target.ruleset_id, &rows, &excepted(&inputs), &counted(&failures, &inputs));
     let failures = (!failures.is_empty()).then(|| RuleFailureRecord::encode(&failures).into());
     let encode = move || (!rows.is_empty()).then(|| findings::encode(&rows)).transpose();
     let rows = spawn_blocking(encode).await?.map_err(Error::Encode)?;
-    tokio::try_join!(
+    let values_key = keys::dataset_values(&objects.ruleset, version, corpus, layout.ordinal, lease);
+    let (values_object, (), ()) = tokio::try_join!(
+        values.write(store, &values_key),
         put_if_some(store, keys::rule_failures(&objects.ruleset, version, corpus, layout.ordinal, lease), failures),
         put_if_some(store, keys::findings(&objects.ruleset, version, corpus, layout.ordinal, lease), rows),
     )?;
+    result.set_values(values_object);
     Ok((result, replaced))
 }
 

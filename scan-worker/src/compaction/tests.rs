@@ -1,6 +1,6 @@
 //! Tests compaction jobs on an in-memory object storage.
 
-use corpus::{Ctimes, FileEntry, Hashes, Identities, Manifest};
+use corpus::{Ctimes, DatasetValues, FileEntry, Hashes, Identities, Manifest, ValueDigests};
 use findings::{Finding, RuleFailureRecord};
 use store::keys;
 use types::{Digest, FileOrdinal, RulesetKey, RulesetVersion, Tenant, Timestamp};
@@ -162,6 +162,34 @@ async fn records_follow_their_files_and_omitted_files_leave_none() {
     assert_eq!(rows[1].id(), finding(3, 2, "c").id());
     let key = keys::rule_failures(ruleset, VERSION, corpus, SegmentOrdinal(8), lease(20));
     assert_eq!(RuleFailureRecord::decode(&store.get(&key).await.unwrap()).unwrap(), [failure(3, "latest")]);
+}
+
+#[tokio::test]
+async fn dataset_values_follow_their_files_and_a_lost_record_is_reported() {
+    let mut fixture = Fixture::new(&[1]).await;
+    let Fixture { store, ruleset, corpus, job, .. } = &mut fixture;
+    let key =
+        |version, segment, index| keys::dataset_values(ruleset, version, corpus, SegmentOrdinal(segment), lease(index));
+    let record = |rows: &[(u32, u64)]| -> DatasetValues {
+        rows.iter().map(|(file, digest)| (FileOrdinal(*file), ValueDigests([*digest; 5]))).collect()
+    };
+    assert_eq!(run(store, lease(19), job).await.unwrap().results[0].values(), v1::ValuesObject::None);
+    for (segment, rows) in [(3, &[(1, 31), (2, 32)][..]), (5, &[(1, 51)])] {
+        store.put(&key(RulesetVersion(1), segment, 2), record(rows).encode()).await.unwrap();
+        let object = Some(v1::ValuesRef { version: 1, lease: Some(lease(2).into()) });
+        job.targets[0].values.push(v1::CompactValues { segment, object });
+    }
+
+    let done = run(store, lease(20), job).await.unwrap();
+    assert_eq!(done.results[0].values(), v1::ValuesObject::Written);
+    let merged = DatasetValues::decode(&store.get(&key(VERSION, 8, 20)).await.unwrap()).unwrap();
+    assert_eq!(merged, record(&[(1, 32), (3, 51)]));
+    let replaced = store.get(&keys::replaced(&done.segment.unwrap().manifest().unwrap())).await.unwrap();
+    assert!(str::from_utf8(&replaced).unwrap().contains(&key(RulesetVersion(1), 5, 2)));
+
+    store.remove(&key(RulesetVersion(1), 5, 2)).await.unwrap();
+    assert_eq!(run(store, lease(21), job).await.unwrap().results[0].values(), v1::ValuesObject::Unspecified);
+    assert_eq!(store.size(&key(VERSION, 8, 21)).await.unwrap(), None);
 }
 
 #[tokio::test]

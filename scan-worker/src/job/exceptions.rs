@@ -58,6 +58,12 @@ impl Target {
         self.from.is_some() && self.archives.listed.get(&file).is_some_and(|archive| !archive.has_all_members())
     }
 
+    /// Returns the number of members that a scan finds in an incomplete archive, if that cannot have changed.
+    pub(super) fn reachable_members(&self, file: FileOrdinal, files: &SegmentFiles) -> Option<u64> {
+        let archive = self.archives.listed.get(&file)?;
+        (!archive.has_all_members() && has_lasting_problems(archive, files)).then_some(archive.members)
+    }
+
     /// Returns whether `report` shows that a scan got further in `file` than the earlier one. The earlier rules have
     /// not run on the additional members.
     ///

@@ -21,6 +21,7 @@ use super::{
     disk_cache::RulesetDiskCache,
     merge::Prior,
     request::{ScanJob, Target},
+    values::PriorRecord,
 };
 use crate::{
     heap,
@@ -114,6 +115,8 @@ pub(super) struct TargetInputs {
     pub(super) prior: Result<(Prior, bool), Error>,
     /// See [`Inputs::delta_parts`].
     pub(super) parts: Result<TargetRules, Error>,
+    /// See [`PriorRecord::load`].
+    pub(super) values: Result<Option<PriorRecord>, Error>,
 }
 
 /// A worker's analyzed rules, which its jobs and on-demand requests share. The first use of a new version of a ruleset
@@ -225,8 +228,12 @@ impl Inputs {
             return None;
         }
         // Only the earlier results and the segment show whether any file needs all rules.
-        let (prior, parts) = tokio::join!(Box::pin(self.prior(job, target)), Box::pin(self.delta_parts(target)));
-        Some(TargetInputs { prior, parts })
+        let (prior, parts, values) = tokio::join!(
+            Box::pin(self.prior(job, target)),
+            Box::pin(self.delta_parts(target)),
+            Box::pin(PriorRecord::load(&self.store, job, target)),
+        );
+        Some(TargetInputs { prior, parts, values })
     }
 
     /// Loads and analyzes the rules of one ruleset in a job.
@@ -273,7 +280,13 @@ impl Inputs {
 
     /// Loads as much of the segment's previous result as is intact, and returns whether that is all of it.
     pub async fn prior(&self, job: &ScanJob, target: &Target) -> Result<(Prior, bool), Error> {
-        let Some((version, lease)) = target.prior else { return Ok((Prior::default(), true)) };
+        let Some((version, lease)) = target.prior else {
+            // A check does not scan the failed files again, so it must carry their failures over.
+            let has_failures = target.is_check() && target.prior_has_rule_failures;
+            let rule_failures =
+                if has_failures { Box::pin(self.latest_failures(job, target)).await? } else { Vec::new() };
+            return Ok((Prior { rule_failures, ..Prior::default() }, true));
+        };
         let key = keys::findings(&target.key, version, &job.corpus.key, job.ordinal, lease);
         let failures_key = keys::rule_failures(&target.key, version, &job.corpus.key, job.ordinal, lease);
         // The leader does not know of the failures of release 0.1 or of an abandoned segment, so always look.
@@ -295,6 +308,19 @@ impl Inputs {
             !rows.is_empty() && rows.len() == target.prior_findings as usize && rows.iter().all(is_listed);
         let may_keep = is_intact && has_listed_rows;
         Ok((Prior { rows, rule_failures: decoded.unwrap_or_default(), may_keep }, is_intact))
+    }
+
+    /// Returns the rule failures of a result without findings, whose lease the leader does not record.
+    async fn latest_failures(&self, job: &ScanJob, target: &Target) -> Result<Vec<RuleFailureRecord>, Error> {
+        let objects = self.store.list(&keys::attempts(&target.key, target.to.number, &job.corpus.key)).await?;
+        let attempts = objects.iter().filter_map(|object| Some((keys::Attempt::parse(&object.key)?, &object.key)));
+        let own = attempts.filter(|(attempt, _)| {
+            attempt.output == keys::AttemptOutput::RuleFailures && attempt.segment == job.ordinal
+        });
+        let Some((_, key)) = own.max_by_key(|(attempt, _)| attempt.lease) else { return Ok(Vec::new()) };
+        // The files keep an outcome that shows the failure, even if the list is lost.
+        let list = objects::Object::new(key.clone(), |bytes| RuleFailureRecord::decode(&bytes));
+        Ok(list.read(&self.store).await?.unwrap_or_default())
     }
 
     /// Reads a findings object. Returns `None` if it is missing or corrupt.
@@ -477,6 +503,7 @@ mod tests {
             was_partial: false,
             is_query: false,
             lifecycle: Default::default(),
+            values: None,
         }
     }
 

@@ -10,7 +10,6 @@ use types::{Digest, Exception, FileOrdinal};
 
 use super::{
     InputError, Runner, ScanJob, Target,
-    inputs::TargetInputs,
     merge::{Merged, Prior},
     prepare::LoadedSegment,
     verdict::{input_failure, ruleset_result, transient_failure},
@@ -63,6 +62,7 @@ impl Runner {
                     let done = v1::ScanDone {
                         findings: u32::try_from(rows.len()).unwrap_or(u32::MAX),
                         unchanged,
+                        values: target.values.map(|request| request.report_all_gone(job)),
                         ..all_gone.clone()
                     };
                     self.write_output(job, target, Merged { rows, rule_failures: Vec::new(), done }).await
@@ -80,7 +80,8 @@ impl Runner {
         &self,
         job: &ScanJob,
         target: &mut Target,
-        TargetInputs { prior, parts }: TargetInputs,
+        prior: Result<(Prior, bool), InputError>,
+        parts: Result<TargetRules, InputError>,
         segment: &LoadedSegment,
     ) -> Result<(TargetRules, Prior), Verdict> {
         let has_marker = self.inputs.store().marker().is_some();
@@ -127,6 +128,9 @@ impl Runner {
         if !self.inputs.has_all_units(target, prior, reused).await? {
             warn!(ruleset = %target.key, "previous findings refer to unknown rules; running a full scan");
             scan_in_full(target);
+        } else if target.is_check() {
+            // A check retries nothing. The merge copies the earlier failures.
+            target.excepted.retain(|file| prior.rule_failures.iter().all(|failure| failure.file != file.0));
         } else if target.from == Some(target.to) {
             // This is a rescan with the same version. The leader lists only the files with no result, so add the files
             // on which some rules failed.

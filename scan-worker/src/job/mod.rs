@@ -6,13 +6,15 @@
 //!             └──► merge with prior findings ──► compare with earlier versions ──► output to object storage ──► verdicts
 //! ```
 //!
-//! Files are hashed and looked up before the scan only if a rule uses the enrichment variables.
+//! Files are hashed and looked up before the scan only if a rule uses the enrichment variables. A check of dataset
+//! values then adds the files whose values have changed to the scan.
 //!
 //! All inputs are read concurrently, and all output is written concurrently, to save round trips to the storage.
 //!
 //! Output is written to storage before the verdict is reported, and takes effect when the verdict is committed.
 
 mod analysis;
+pub mod answers;
 mod bucket_reads;
 mod cache;
 mod changes;
@@ -45,10 +47,12 @@ mod search;
 mod stolen;
 mod unmatchable;
 mod unsettled;
+mod values;
 pub mod variables;
 mod verdict;
 mod versions;
 
+pub use answers::CorpusDatasets;
 pub use disk_cache::RulesetDiskCache;
 pub use inputs::{Error as InputError, Inputs, RulesetCache};
 pub use on_demand::OnDemandFile;
@@ -71,6 +75,7 @@ use crate::{
     pool::{self, MemoryPermit, Meter, TaskOwner, plan::Pass},
     stopwatch::Stopwatch,
 };
+use lookups::LookupResults;
 use output::Unwritten;
 use prepare::{LoadedSegment, PreparedTarget, false_negative_count};
 use scan::{ScanError, plan_passes};
@@ -117,8 +122,13 @@ impl Runner {
         };
         let (prepared, mut results) = Box::pin(self.prepare_targets(job, loaded, &segment)).await;
         stopwatch.finish("prepare rulesets");
+        let look_up = Box::pin(self.look_up_segment(job, &segment, &prepared));
+        let Some(lookups) = cancel.run_until_cancelled(look_up).await else { return Vec::new() };
+        let prepared = Box::pin(self.plan_checks(job, &segment.files, &lookups, prepared, &mut results)).await;
+        stopwatch.finish("look up stored hashes");
         let known = known.as_deref();
-        let mut unwritten = match Box::pin(self.scan_segment(job, segment, &prepared, known, meter, cancel)).await {
+        let scan = self.scan_segment(job, (segment, lookups), &prepared, known, meter, cancel);
+        let mut unwritten = match Box::pin(scan).await {
             Ok(Some(unwritten)) => unwritten,
             Ok(None) => return Vec::new(),
             Err(verdict) => {
@@ -146,7 +156,7 @@ impl Runner {
     async fn scan_segment(
         &self,
         job: &ScanJob,
-        LoadedSegment { mut files, identities }: LoadedSegment,
+        (LoadedSegment { mut files, identities }, lookups): (LoadedSegment, LookupResults),
         prepared: &[PreparedTarget],
         known: Option<&false_negatives::KnownUnits>,
         meter: &Meter,
@@ -160,7 +170,7 @@ impl Runner {
         let mut passes = plan_passes(&files, prepared);
         // The index and the stored members may predate an object's `Content-Encoding`, which only a download shows.
         let may_skip = !(job.is_full_rescan && files.decodes_objects());
-        let mut index = Box::pin(self.plan_index(job, &files, &identities.known, prepared)).await;
+        let mut index = Box::pin(self.plan_index(job, &files, &identities.known, prepared, &lookups.unlisted())).await;
         if !may_skip {
             index.exclude_nothing();
         }
@@ -183,7 +193,7 @@ impl Runner {
         let Some(budget) = cancel.run_until_cancelled(self.reserve_findings(job, &passes, meter)).await else {
             return Ok(None);
         };
-        let mut scanned = match self.scan_passes(owner, files, passes, prepared, &job.corpus.datasets, cancel).await {
+        let mut scanned = match self.scan_passes(owner, files, passes, prepared, lookups, cancel).await {
             Ok(scanned) => scanned,
             Err(ScanError::Cancelled) => return Ok(None),
             Err(ScanError::Transient(reason)) => return Err(Verdict::Hindered(reason)),
@@ -215,10 +225,10 @@ impl Runner {
         self.record_metrics(&scanned);
         self.metrics.record_index_excluded(unread as u64);
         let hashes = Box::pin(self.hashes_to_store(job, stored_hashes.as_ref(), &scanned)).await?;
+        Box::pin(self.enrich_findings(&mut scanned)).await;
         let identities = self.identities_to_store(job, identities, stored_hashes.as_ref(), &hashes, &mut scanned);
         let identities = Box::pin(identities).await?;
         let hashes = (stored_hashes.as_ref() != Some(&hashes)).then_some(hashes);
-        self.enrich_findings(&mut scanned, &job.corpus.datasets).await;
         stopwatch.finish("check results");
         Ok(Some(Unwritten { scanned, index, hashes, identities }))
     }

@@ -7,14 +7,9 @@ use findings::RuleFailureRecord;
 use protocol::v1::{self, ruleset_result::Verdict};
 use telemetry::chain;
 use tokio_util::sync::CancellationToken;
-use types::{ArchiveLimits, ArchiveReport, FileOrdinal, Name, SegmentOrdinal};
+use types::{ArchiveLimits, ArchiveReport, FileOrdinal, SegmentOrdinal};
 
-use super::{
-    Runner, Target, lookups,
-    merge::{Merged, Prior},
-    prepare::PreparedTarget,
-    scan::ScanError,
-};
+use super::{CorpusDatasets, Runner, Target, answers, merge::Merged, prepare::PreparedTarget, scan::ScanError};
 use crate::{
     origin::Origin,
     pool::{Meter, SegmentFiles, TaskOwner},
@@ -31,7 +26,7 @@ pub struct OnDemandFile {
     /// Corpus name. Empty for an uploaded file.
     pub corpus: String,
     /// Datasets to look the file up in.
-    pub datasets: Vec<Name>,
+    pub datasets: CorpusDatasets,
 }
 
 impl Runner {
@@ -57,13 +52,13 @@ impl Runner {
         self.enable_archives(&mut files, archives).await;
         let passwords_tried = add_passwords(&mut files, passwords);
         let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
-        let mut scanned = match self.scan_files(owner, files, &prepared, &datasets, &never_cancelled).await {
+        let mut scanned = match self.scan_files(owner, files, &prepared, datasets.clone(), &never_cancelled).await {
             Ok(scanned) => scanned,
             Err(ScanError::Cancelled) => return Err("the scan was cancelled".to_owned()),
             Err(ScanError::Transient(reason)) => return Err(reason),
         };
         self.record_metrics(&scanned);
-        self.enrich_findings(&mut scanned, &datasets).await;
+        self.enrich_findings(&mut scanned).await;
 
         let sha256 = scanned.hashes.get(FileOrdinal(0)).map(|sha256| sha256.as_bytes().to_vec()).unwrap_or_default();
         let archive = scanned.archive_reports().into_values().next();
@@ -96,7 +91,10 @@ impl Runner {
             archive: archive.map(Into::into),
             passwords_tried,
             packed_programs,
-            no_rules: false, // set by the leader
+            datasets: datasets.names.iter().map(ToString::to_string).collect(),
+            // The leader sets these.
+            no_rules: false,
+            unset_variables: Vec::new(),
         })
     }
 
@@ -111,9 +109,7 @@ impl Runner {
             match self.inputs.parts(&target).await {
                 Ok(parts) => match parts.failure() {
                     Some(failure) => results.push(failed(&target, failure.clone())),
-                    None => {
-                        prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior: Prior::default() })
-                    }
+                    None => prepared.push(PreparedTarget::new(prepared.len(), target, parts)),
                 },
                 Err(error) if error.is_transient() => {
                     return Err(format!("failed to load ruleset {}: {}", target.key, chain(&error)));
@@ -175,7 +171,7 @@ fn finding(finding: findings::Finding) -> v1::FileFinding {
         matches: finding.matches.into_iter().map(pattern).collect(),
         matches_truncated: finding.matches_truncated,
         unit: finding.unit.as_bytes().to_vec(),
-        facts: finding.enrichment.into_iter().map(lookups::to_wire).collect(),
+        facts: finding.enrichment.into_iter().map(answers::to_wire).collect(),
         member: finding.member.map(Into::into),
         engine: finding.engine,
         engine_version: finding.engine_version,

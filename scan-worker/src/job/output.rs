@@ -1,4 +1,4 @@
-//! The last step of a job: writes hashes, identities, findings and rule failures to object storage.
+//! The last step of a job: writes hashes, identities, findings, rule failures and dataset values to object storage.
 
 use corpus::Hashes;
 use findings::{Finding, RuleFailureRecord};
@@ -18,6 +18,7 @@ use super::{
     merge::Merged,
     prepare::PreparedTarget,
     scan::ScannedSegment,
+    values::ValuesUpdate,
     verdict::transient_failure,
 };
 
@@ -38,11 +39,12 @@ impl Runner {
     pub(super) async fn write_all(
         &self,
         job: &ScanJob,
-        prepared: Vec<PreparedTarget>,
+        mut prepared: Vec<PreparedTarget>,
         Unwritten { mut scanned, index, hashes, identities }: Unwritten,
     ) -> Vec<(Target, Verdict)> {
         let signatures = index.take_signatures(&mut scanned);
         let segment = &ComparedSegment::new(&scanned);
+        let values = &ValuesUpdate::for_all(job, &mut prepared, &scanned);
         let baselines: Vec<_> = prepared.iter().map(Baseline::new).collect();
         let merged = scanned.merge(job.corpus.key.name.as_str(), job.ordinal, prepared);
         let index = &index;
@@ -51,7 +53,8 @@ impl Runner {
                 let verdict = match merged {
                     Ok(merged) => {
                         let merged = index.report(position, merged);
-                        Box::pin(self.compare_and_write(job, &target, segment, baseline, merged)).await
+                        let values = values[position].as_ref();
+                        Box::pin(self.compare_and_write(job, &target, segment, baseline, values, merged)).await
                     }
                     Err(verdict) => verdict,
                 };
@@ -98,6 +101,7 @@ impl Runner {
         target: &Target,
         segment: &ComparedSegment,
         baseline: Option<Baseline>,
+        values: Option<&ValuesUpdate>,
         mut merged: Merged,
     ) -> Verdict {
         let inherited = match Box::pin(self.inherit_findings(job, target, &mut merged.rows)).await {
@@ -112,7 +116,11 @@ impl Runner {
         {
             return error.verdict(job);
         }
-        self.write_output(job, target, merged).await
+        let Some(values) = values else { return self.write_output(job, target, merged).await };
+        merged.done.values = Some(values.report(&merged.rows));
+        let (recorded, verdict) =
+            tokio::join!(values.write(self.inputs.store(), job, target), self.write_output(job, target, merged));
+        recorded.err().unwrap_or(verdict)
     }
 
     /// Writes one ruleset's findings and rule failures unless they are unchanged, and returns the verdict to report to

@@ -14,6 +14,7 @@ use super::{
     identities::SegmentIdentities,
     inputs::TargetInputs,
     merge::Prior,
+    values::TrackedValues,
     verdict::{input_failure, ruleset_result, transient_failure},
 };
 use crate::{
@@ -35,15 +36,25 @@ pub(super) struct PreparedTarget {
     pub(super) target: Target,
     pub(super) parts: TargetRules,
     pub(super) prior: Prior,
+    /// `None` if the job keeps no record of dataset values.
+    pub(super) values: Option<TrackedValues>,
 }
 
 impl PreparedTarget {
+    /// Creates a ruleset version that has no earlier result.
+    pub(super) fn new(index: usize, target: Target, parts: TargetRules) -> Self {
+        Self { index, target, parts, prior: Prior::default(), values: None }
+    }
+
     pub(super) fn work(&self) -> TargetWork {
         TargetWork { adds_units: self.parts.delta.adds_units(), excepted: self.target.excepted.clone() }
     }
 
+    /// Returns whether the rules that run use enrichment variables.
     pub(super) fn uses_enrichment(&self) -> bool {
-        self.parts.loaded().any(|part| part.uses_enrichment)
+        let runs_all_rules = !self.target.excepted.is_empty();
+        self.parts.delta.uses_enrichment()
+            || (runs_all_rules && self.parts.full.as_ref().is_some_and(|full| full.uses_enrichment()))
     }
 }
 
@@ -119,10 +130,8 @@ impl Runner {
     ) -> (Vec<PreparedTarget>, Vec<v1::RulesetResult>) {
         let (mut prepared, mut failed) = (Vec::new(), Vec::new());
         for (target, loaded) in job.targets.iter().zip(loaded) {
-            match self.prepare_target(job, target, loaded, segment).await {
-                Ok((target, parts, prior)) => {
-                    prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior });
-                }
+            match self.prepare_target(job, prepared.len(), target, loaded, segment).await {
+                Ok(target) => prepared.push(target),
                 Err(verdict) => failed.push(ruleset_result(target, verdict)),
             }
         }
@@ -132,19 +141,24 @@ impl Runner {
     async fn prepare_target(
         &self,
         job: &ScanJob,
+        index: usize,
         target: &Target,
         loaded: Option<TargetInputs>,
         segment: &LoadedSegment,
-    ) -> Result<(Target, TargetRules, Prior), Verdict> {
-        let Some(loaded) = loaded else {
+    ) -> Result<PreparedTarget, Verdict> {
+        let Some(TargetInputs { prior, parts, values }) = loaded else {
             return Err(Verdict::Failed("the ruleset and the corpus belong to different tenants".to_owned()));
         };
         let mut target = target.clone();
-        let (parts, prior) = self.load_target(job, &mut target, loaded, segment).await?;
-        match parts.failure() {
-            Some(failure) => Err(Verdict::Failed(failure.clone())),
-            None => Ok((target, parts, prior)),
+        let (parts, prior) = self.load_target(job, &mut target, prior, parts, segment).await?;
+        if let Some(failure) = parts.failure() {
+            return Err(Verdict::Failed(failure.clone()));
         }
+        let values = match values.map_err(|error| input_failure(job, "failed to load the dataset values", &error))? {
+            Some(record) => Some(self.track_values(job, &target, &parts.delta, record).await?),
+            None => None,
+        };
+        Ok(PreparedTarget { index, target, parts, prior, values })
     }
 
     /// Synchronizes the list of prefilter false negatives with the cluster. Scanning after a failed synchronization

@@ -9,6 +9,8 @@ use types::{
     RulesetVersion, SegmentArchives, SegmentDescriptor, SegmentOrdinal,
 };
 
+use super::{CorpusDatasets, values::ValuesRequest};
+
 /// A validated scan job.
 #[derive(Clone, Debug)]
 pub struct ScanJob {
@@ -33,6 +35,8 @@ pub struct ScanJob {
     pub may_reuse_results: bool,
     /// Whether the job is part of a rescan of all files.
     pub is_full_rescan: bool,
+    /// The revision of the datasets' recorded versions. `None` if no values are tracked.
+    pub datasets_revision: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -51,8 +55,7 @@ pub struct Corpus {
     pub index_percent: Option<u8>,
     /// The level that each segment's identities should have. At [`IdentityLevel::NONE`], none may be written.
     pub identity_level: IdentityLevel,
-    /// Datasets to look files up in, highest priority first.
-    pub datasets: Vec<types::Name>,
+    pub datasets: CorpusDatasets,
     /// Include and exclude patterns.
     pub patterns: GlobFilter,
     /// Mounts recorded by the last complete listing, root first.
@@ -91,6 +94,8 @@ pub struct Target {
     pub was_partial: bool,
     pub is_query: bool,
     pub lifecycle: LifecycleFlags,
+    /// `None` if the leader tracks no dataset values for the corpus.
+    pub values: Option<ValuesRequest>,
 }
 
 /// Controls how a scan's findings are compared with those of their files' earlier versions.
@@ -127,14 +132,19 @@ impl ScanJob {
             results_epoch,
             may_reuse_results,
             is_full_rescan,
-            recorded_datasets: _,
+            recorded_datasets,
         } = job;
         let v1::Predecessors { manifests, findings_keys } = predecessors.unwrap_or_default();
         let digest = |manifest| v1::Segment { manifest, ..v1::Segment::default() }.manifest();
         let segment = segment.ok_or_else(ConvertError::missing("segment"))?;
+        let mut corpus = Corpus::from_wire(corpus.ok_or_else(ConvertError::missing("corpus"))?)?;
+        for v1::RecordedDataset { dataset, version } in recorded_datasets.iter().flat_map(|all| &all.datasets) {
+            let name = dataset.parse().map_err(|source| ConvertError::Name { field: "recorded_datasets", source })?;
+            corpus.datasets.recorded.insert(name, version.clone());
+        }
         Ok(Self {
             lease,
-            corpus: Corpus::from_wire(corpus.ok_or_else(ConvertError::missing("corpus"))?)?,
+            corpus,
             ordinal: SegmentOrdinal(segment.ordinal),
             segment: segment.descriptor()?,
             targets: targets.into_iter().map(Target::from_wire).collect::<Result<_, _>>()?,
@@ -146,6 +156,7 @@ impl ScanJob {
             results_epoch,
             may_reuse_results,
             is_full_rescan,
+            datasets_revision: recorded_datasets.map(|recorded| recorded.revision),
         })
     }
 }
@@ -179,13 +190,17 @@ impl Corpus {
             backoff: _,
             created_at_ms,
             is_gated,
-            dataset_roles: _,
+            dataset_roles,
         } = corpus;
         let index_percent = u8::try_from(index_percent).ok().filter(|percent| *percent > 0);
         let archives = archives.map(TryInto::try_into).transpose()?;
         let approved_urls = [approved_url, second_approved_url].into_iter().filter(|url| !url.is_empty()).collect();
         let key = key.ok_or_else(ConvertError::missing("corpus.key"))?.try_into()?;
-        let datasets = protocol::names("corpus.datasets", datasets)?;
+        let datasets = CorpusDatasets {
+            names: protocol::names("corpus.datasets", datasets)?,
+            roles: dataset_roles.unwrap_or_default().to_roles()?,
+            recorded: BTreeMap::new(),
+        };
         let patterns = GlobFilter::new(&include, &exclude);
         let mounts = mounts.into_iter().map(Into::into).collect();
         Ok(Self {
@@ -231,7 +246,7 @@ impl Target {
             follows_renames,
             is_query,
             packed,
-            values: _,
+            values,
         } = target;
         let prior = prior.map(|v1::FindingsRef { version, lease }| {
             let lease = lease.ok_or_else(ConvertError::missing("prior.lease"))?;
@@ -253,6 +268,7 @@ impl Target {
             was_partial,
             is_query,
             lifecycle: LifecycleFlags { compares, has_endings, is_tracked, is_fresh, follows_renames },
+            values: values.as_ref().map(ValuesRequest::from_wire).transpose()?,
             disabled: rules::Disabled {
                 from: disabled_before.into_iter().collect(),
                 to: disabled.into_iter().collect(),

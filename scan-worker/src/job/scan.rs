@@ -9,11 +9,11 @@ use corpus::Hashes;
 use protocol::v1::ruleset_result::Verdict;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
-use types::{ArchiveReport, Digest, FileOrdinal, Name, SegmentOrdinal};
+use types::{ArchiveReport, ContentHashes, Digest, FileOrdinal, SegmentOrdinal};
 
 use super::{
-    Runner, Target,
-    lookups::LookupResults,
+    CorpusDatasets, Runner, Target,
+    lookups::{LookupResults, distinct},
     merge::{Merged, SegmentContext, merge},
     prepare::PreparedTarget,
     rounds::{CancelOnDrop, PoolScan},
@@ -38,7 +38,7 @@ pub(super) struct ScannedSegment {
     pub(super) files: SegmentFiles,
     passes: Vec<Pass>,
     pub(super) result: TaskResult,
-    lookups: LookupResults,
+    pub(super) lookups: LookupResults,
     /// The stored hashes, plus those that this scan computed.
     pub(super) hashes: Hashes,
     /// See [`super::changes::superseded`].
@@ -58,11 +58,11 @@ impl Runner {
         owner: TaskOwner,
         files: SegmentFiles,
         prepared: &[PreparedTarget],
-        datasets: &[Name],
+        datasets: CorpusDatasets,
         cancel: &CancellationToken,
     ) -> Result<ScannedSegment, ScanError> {
         let passes = plan_passes(&files, prepared);
-        self.scan_passes(owner, files, passes, prepared, datasets, cancel).await
+        self.scan_passes(owner, files, passes, prepared, LookupResults::new(datasets), cancel).await
     }
 
     /// Scans the files listed in `passes`. When results are merged later, all other files count as having no new
@@ -73,19 +73,24 @@ impl Runner {
         mut files: SegmentFiles,
         passes: Vec<Pass>,
         prepared: &[PreparedTarget],
-        datasets: &[Name],
+        mut lookups: LookupResults,
         cancel: &CancellationToken,
     ) -> Result<ScannedSegment, ScanError> {
-        let uses_enrichment = !datasets.is_empty() && prepared.iter().any(PreparedTarget::uses_enrichment);
+        let mut uses_enrichment = false;
+        for PreparedTarget { prior, .. } in prepared.iter().filter(|prepared| prepared.uses_enrichment()) {
+            prior.rows.iter().for_each(|row| lookups.watch(row));
+            // After the last dataset is removed, the rounds still show which of its findings have ended.
+            uses_enrichment |=
+                !lookups.datasets.names.is_empty() || prior.rows.iter().any(|row| !row.enrichment.is_empty());
+        }
         let mut pending: BTreeSet<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
         let mut result = TaskResult::new(findings_budget(files.scale(), prepared));
-        let mut lookups = LookupResults::default();
         // Adding archives to a content index rewrites all of it.
         let scale = if files.reindexed.is_empty() { files.scale_of(pending.iter().copied()) } else { files.scale() };
         let mut scan = PoolScan { pool: &self.pool, owner: &owner, passes: &passes, prepared, scale, memory: None };
         while !pending.is_empty() {
             let batch = if uses_enrichment {
-                self.enrich_round(&owner, &mut files, &pending, datasets, &mut lookups, cancel).await?
+                self.enrich_round(&owner, &mut files, &pending, &mut lookups, cancel).await?
             } else {
                 std::mem::take(&mut pending)
             };
@@ -94,6 +99,8 @@ impl Runner {
             result = scanned.ok_or(ScanError::Cancelled)??;
             lookups.retain_members(&members_with_hits(&result));
         }
+        // Updating the identities would otherwise copy them.
+        lookups.stored = Arc::default();
         let memory = Vec::from_iter(scan.memory);
         let mut hashes = files.hashes.clone().unwrap_or_else(|| Hashes::unknown(files.manifest.files.len()));
         collect_hashes(&mut hashes, &result);
@@ -112,10 +119,13 @@ impl Runner {
 
     /// Runs dataset lookups for the files and archive members that have findings. Skips any that were looked up before
     /// the scan.
-    pub(super) async fn enrich_findings(&self, scanned: &mut ScannedSegment, datasets: &[Name]) {
+    pub(super) async fn enrich_findings(&self, scanned: &mut ScannedSegment) {
         let ScannedSegment { result, lookups, hashes, .. } = scanned;
-        lookups.look_up(&self.datasets, datasets, hashes, files_with_hits(result).into_iter()).await;
-        lookups.look_up_members(&self.datasets, datasets, members_with_hits(result)).await;
+        if lookups.datasets.names.is_empty() {
+            return;
+        }
+        let (files, members) = matched_hashes(result, hashes);
+        lookups.look_up_matches(&self.datasets, files, members).await;
     }
 
     /// Submits `task` to the pool and waits for it. Returns `None` if the job was cancelled.
@@ -234,7 +244,7 @@ fn merge_target(
     passes: &[Pass],
     scanned: &mut TaskResult,
 ) -> Result<Merged, Verdict> {
-    let PreparedTarget { index, target, parts, prior } = prepared;
+    let PreparedTarget { index, target, parts, prior, values } = prepared;
     if scanned.over_budget.contains(&index) {
         return Err(Verdict::Hindered(
             "the findings of the job's rulesets together exceed the worker's limit".to_owned(),
@@ -243,20 +253,37 @@ fn merge_target(
     if let Some(reason) = scanned.failed.get(&index) {
         return Err(Verdict::Failed(reason.clone()));
     }
+    let is_withdrawn = |file: FileOrdinal| values.as_ref().is_some_and(|values| values.is_withdrawn(file));
     let planned: BTreeSet<FileOrdinal> = passes
         .iter()
         .filter(|pass| pass.pass_targets.iter().any(|pass_target| pass_target.target == index))
         .flat_map(|pass| pass.files.iter().copied())
+        .filter(|file| !is_withdrawn(*file))
         .collect();
-    merge(segment, index, &target, &parts, &planned, prior, &mut scanned.results).map_err(|missing| {
+    // Other rulesets may still need these results.
+    let mut withdrawn: Vec<_> = scanned.results.extract_if(.., |result| is_withdrawn(result.file)).collect();
+    let merged = merge(segment, index, &target, &parts, &planned, prior, &mut scanned.results);
+    scanned.results.append(&mut withdrawn);
+    merged.map_err(|missing| {
         error!(%missing, "a scan ended early; this is a bug");
         Verdict::Hindered(missing.to_string())
     })
 }
 
-/// Returns the files that matched a rule. Matches in archive members do not count.
-fn files_with_hits(scanned: &TaskResult) -> BTreeSet<FileOrdinal> {
-    scanned.hits().filter(|(_, hit)| hit.member.is_none()).map(|(file, _)| file).collect()
+/// Returns the known hashes of the files that matched a rule themselves, and those of the members that did.
+fn matched_hashes(scanned: &TaskResult, known: &Hashes) -> (Vec<(FileOrdinal, ContentHashes)>, Vec<ContentHashes>) {
+    let matched = members_with_hits(scanned);
+    let mut files = BTreeMap::new();
+    let mut members: Vec<_> = matched.iter().copied().map(ContentHashes::new).collect();
+    for FileResult { file, outcome, .. } in &scanned.results {
+        let FileOutcome::Scanned { hashes, hits, archive, .. } = outcome else { continue };
+        if hits.iter().any(|hit| hit.member.is_none()) {
+            files.extend(hashes.or(known.get(*file).map(ContentHashes::new)).map(|hashes| (*file, hashes)));
+        }
+        let listed = archive.iter().flat_map(|archive| &archive.members).map(|member| member.hashes);
+        members.extend(listed.filter(|hashes| matched.contains(&hashes.sha256)));
+    }
+    (files.into_iter().collect(), distinct(members))
 }
 
 fn members_with_hits(scanned: &TaskResult) -> BTreeSet<Digest> {

@@ -13,7 +13,6 @@ use types::{ArchiveProblem, Digest};
 
 use super::{
     Runner, ScanJob,
-    merge::Prior,
     prepare::{PreparedTarget, false_negative_count},
 };
 use crate::{
@@ -125,7 +124,7 @@ impl Runner {
             let mut target = target.ok_or("the stolen work refers to rules that are not part of the job")?.clone();
             target.from = target.from.filter(|_| from.is_some());
             let parts = self.inputs.delta_parts(&target).await.map_err(|error| chain(&error))?;
-            prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior: Prior::default() });
+            prepared.push(PreparedTarget::new(prepared.len(), target, parts));
         }
         Ok(prepared)
     }

@@ -91,7 +91,7 @@ impl Ledger {
                 containers: true,
                 large_files: true,
                 conventions: true,
-                dataset_values: false,
+                dataset_values: true,
             }),
         })
     }

@@ -8,7 +8,7 @@ use protocol::{ConvertError, v1};
 use tokio::time::timeout;
 use types::{ContentHashes, DatasetRoles, Digest, Name};
 
-use crate::job::{CorpusDatasets, lookups};
+use crate::job::{CorpusDatasets, answers};
 
 /// Timeout for one dataset, whatever its own deadline and retries. It is shorter than the leader's timeout, so that a
 /// slow dataset does not hide the values of the others.
@@ -35,8 +35,8 @@ pub(super) async fn execute(
 
 async fn look_up(client: &Datasets, name: &Name, roles: &DatasetRoles, hashes: ContentHashes) -> Vec<v1::FileFact> {
     let only = CorpusDatasets { names: vec![name.clone()], roles: roles.clone(), ..CorpusDatasets::default() };
-    match timeout(TIMEOUT, lookups::fetch(client, &only, &[hashes])).await {
-        Ok(answers) => answers.into_iter().flat_map(|answers| answers.results).map(lookups::to_wire).collect(),
+    match timeout(TIMEOUT, answers::fetch(client, &only, &[hashes])).await {
+        Ok(all) => all.into_iter().flat_map(|answers| answers.results).map(answers::to_wire).collect(),
         Err(_) => {
             let reason = format!("its servers did not answer within {TIMEOUT:?}");
             vec![v1::FileFact::unavailable(name.as_str(), &reason)]
@@ -51,7 +51,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn server_that_hangs_does_not_hide_the_other_datasets() {
         // The kernel accepts connections, and nothing answers them.
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

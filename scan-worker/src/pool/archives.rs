@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corpus::{MemberBudget, MemberIdentity};
 use scanner::wire::{Hit, MAX_MEMBER_HASHES, Unpack, Unpacked};
-use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, Digest, Exception, FileOrdinal, Unopened};
+use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, ContentHashes, Digest, Exception, FileOrdinal, Unopened};
 
 use super::FileOutcome;
 
@@ -24,7 +24,7 @@ const ELLIPSIS: char = '…';
 pub struct ScannedArchive {
     pub report: ArchiveReport,
     /// The distinct hashes of the members, if they were requested.
-    pub member_hashes: Vec<Digest>,
+    pub member_hashes: Vec<ContentHashes>,
     /// The members, if the scan collects identities. The list is truncated if `report` counts more.
     pub members: Vec<MemberIdentity>,
     /// The rulesets whose results for this archive were truncated, because the findings exceeded their memory budget.
@@ -33,7 +33,14 @@ pub struct ScannedArchive {
 }
 
 impl From<Unpacked> for ScannedArchive {
-    fn from(Unpacked { report, member_hashes, members }: Unpacked) -> Self {
+    fn from(Unpacked { report, member_hashes, mut members }: Unpacked) -> Self {
+        // A scan that returns member hashes lists the members only for their MD5 and SHA-1.
+        let mut listed = BTreeMap::new();
+        if !member_hashes.is_empty() {
+            listed.extend(std::mem::take(&mut members).into_iter().map(|member| (member.hashes.sha256, member.hashes)));
+        }
+        let complete = |sha256: Digest| listed.get(&sha256).copied().unwrap_or(ContentHashes::new(sha256));
+        let member_hashes = member_hashes.into_iter().map(complete).collect();
         Self { report, member_hashes, members, truncated_parts: BTreeSet::new() }
     }
 }
@@ -175,7 +182,7 @@ fn shorten(text: &mut String, max_bytes: usize) {
 mod tests {
     use std::sync::Arc;
 
-    use types::{ContentHashes, Member};
+    use types::Member;
 
     use super::*;
 

@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, Mutex, OnceLock},
 };
 
-use rules::Units;
-use types::{Digest, Engine, Lock as _, RulesetSource};
+use rules::{DatasetVariable, Units};
+use types::{Digest, Engine, Lock as _};
 
 use super::{DraftCosts, TargetRules, plan::PassTarget, reuse::Dependencies};
 
@@ -33,8 +33,10 @@ pub struct AnalyzedRules {
     pub disabled_rules: BTreeMap<String, BTreeSet<String>>,
     /// The compile error, once a scanner has reported one. Compilation is not retried while these rules stay cached.
     pub failure: OnceLock<String>,
-    /// Whether the rules may use enrichment variables.
-    pub uses_enrichment: bool,
+    /// The enrichment variables that the rules may use.
+    pub dataset_variables: BTreeSet<DatasetVariable>,
+    /// Those of `reused_units`. Computed when a job first needs them.
+    pub reused_variables: OnceLock<BTreeSet<DatasetVariable>>,
     /// Collects the scan costs of a rule test, which are kept out of the stored statistics. `None` outside rule tests.
     pub draft_costs: Option<DraftCosts>,
     /// Computed when a job first reuses results.
@@ -44,7 +46,7 @@ pub struct AnalyzedRules {
 impl AnalyzedRules {
     pub fn new(name: String, from: Option<Digest>, to: Digest, program: rules::Program) -> Self {
         let rules::Program { units, owners, carried: reused_units, disabled: disabled_rules } = program;
-        let uses_enrichment = units.sources().iter().any(uses_enrichment);
+        let dataset_variables = rules::dataset_variables(units.sources());
         Self {
             name,
             from,
@@ -55,10 +57,16 @@ impl AnalyzedRules {
             reused_units,
             disabled_rules,
             failure: OnceLock::new(),
-            uses_enrichment,
+            dataset_variables,
+            reused_variables: OnceLock::new(),
             draft_costs: None,
             dependencies: OnceLock::new(),
         }
+    }
+
+    /// Returns whether the rules may use enrichment variables.
+    pub fn uses_enrichment(&self) -> bool {
+        !self.dataset_variables.is_empty()
     }
 
     pub(super) fn dependencies(&self) -> &Dependencies {
@@ -159,36 +167,8 @@ impl Program {
     #[cfg(test)]
     pub(super) fn of_rule(name: &str) -> Self {
         let text = format!("rule {name} {{ condition: true }}");
-        let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]);
+        let artifact = rules::split(vec![types::RulesetSource { namespace: "n".to_owned(), text }]);
         let part = AnalyzedRules::new(name.to_owned(), None, artifact.digest(), rules::program(&artifact, None));
         Self { parts: vec![Arc::new(part)], queries: Vec::new() }
-    }
-}
-
-/// Returns whether the source mentions any enrichment variable.
-fn uses_enrichment(source: &RulesetSource) -> bool {
-    let names: Vec<_> =
-        engine::EXTERNALS.iter().filter(|external| external.from_datasets).map(|external| external.name).collect();
-    rules::mentions(&source.text, &names)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn detects_rules_that_use_enrichment_variables() {
-        let source = |text: &str| RulesetSource { namespace: "n".to_owned(), text: text.to_owned() };
-        assert!(uses_enrichment(&source("rule r { condition: not known_good }")));
-        assert!(uses_enrichment(&source("rule r { condition: prevalence > 2 }")));
-        assert!(!uses_enrichment(&source("rule r { condition: filename == \"x\" }")));
-        assert!(
-            !uses_enrichment(&source("rule packaged_files { condition: my_prevalence }")),
-            "only whole identifiers count"
-        );
-        assert!(
-            !uses_enrichment(&source("// package\nrule r { meta: a = \"a package\" condition: true }")),
-            "comments and strings do not count"
-        );
     }
 }

@@ -181,7 +181,8 @@ fn task_that_hashes_members_ends_early_with_a_bounded_result() {
     let mut scanned = submit(&pool, 1, 10);
     let in_flight = [(); 3].map(|()| next_batch(&pool.queue.state.locked().tasks, false, ONE_FILE).unwrap());
     for (batch, members) in in_flight.into_iter().zip([MAX_MEMBER_HASHES - 1, 2, 1]) {
-        let archive = ScannedArchive { member_hashes: vec![Digest::of(b"x"); members], ..ScannedArchive::default() };
+        let member_hashes = vec![types::ContentHashes::new(Digest::of(b"x")); members];
+        let archive = ScannedArchive { member_hashes, ..ScannedArchive::default() };
         let (hits, rule_failures, archive) = (Vec::new(), Vec::new(), Some(Box::new(archive)));
         let outcome =
             FileOutcome::Scanned { bytes: FILE_BYTES, hashes: None, hits, rule_failures, archive, packed_programs: 0 };

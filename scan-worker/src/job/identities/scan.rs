@@ -106,7 +106,8 @@ impl Runner {
 impl SegmentIdentities {
     /// Tells the scan of `files` which identities to collect.
     ///
-    /// A hunt for MD5 or SHA-1 hashes stores them for the files that it reads, so that the next one can skip them.
+    /// A hunt for MD5 or SHA-1 hashes stores them for the files that it reads, so that the next one can skip them. So
+    /// does a hunt that looks files up in a good or bad set.
     pub(in crate::job) fn request(&self, job: &ScanJob, prepared: &[PreparedTarget], files: &mut SegmentFiles) {
         files.identifies = self.stored.is_some();
         let settings = files.unpack_fingerprint();
@@ -136,7 +137,10 @@ impl SegmentIdentities {
             files.with_all_hashes = files.ordinals().filter(has_all_hashes).collect();
         }
         let hunts_weak_hashes = || prepared.iter().any(|it| it.parts.delta.units.snapshot().needs_all_hashes());
-        if files.identifies && (job.corpus.identity_level.contains(IdentityLevel::ALL_HASHES) || hunts_weak_hashes()) {
+        let looks_up_weak_hashes =
+            job.corpus.datasets.needs_all_hashes() && prepared.iter().any(PreparedTarget::uses_enrichment);
+        let stores_all_hashes = job.corpus.identity_level.contains(IdentityLevel::ALL_HASHES);
+        if files.identifies && (stores_all_hashes || looks_up_weak_hashes || hunts_weak_hashes()) {
             files.fully_hashed =
                 files.ordinals().filter(|file| is_incomplete(self.known.get(*file), true, settings)).collect();
         }

@@ -101,11 +101,12 @@ impl Incomplete {
 
     /// Returns whether an earlier finding may still hold, although its rule ran again and did not report it.
     ///
-    /// A finding from a dataset outage may be false. It gets this benefit only if its own rule has no result now.
-    pub(super) fn may_hide(&self, row: &Finding) -> bool {
+    /// A finding may rest on a dataset outage or on earlier values. If it is from an outage, or if the scan `has_reached`
+    /// its file or member, it gets this benefit only if its own rule has no result now.
+    pub(super) fn may_hide(&self, row: &Finding, has_reached: bool) -> bool {
         let file = FileOrdinal(row.file);
         let is_from_outage = row.enrichment.iter().any(|it| matches!(it.result, LookupResult::Unavailable(_)));
-        if !is_from_outage {
+        if !is_from_outage && !has_reached {
             return self.files.contains_key(&file);
         }
         self.failed_lookups.contains_key(&file)

@@ -137,6 +137,10 @@ pub fn merge(
                 let Some(sha256) = hashes.map(|hashes| hashes.sha256).filter(|_| keeps_matches) else {
                     continue;
                 };
+                // The values of the listed content say nothing about its replacement.
+                if parts.part(pass_target).uses_enrichment() && segment.lookups.is_of_other_content(*file, sha256) {
+                    continue;
+                }
                 let hits = hits.extract_if(.., |hit| hit.part == part);
                 let hits = hits.filter_map(|hit| with_owning_unit(parts.part(pass_target), hit));
                 rows.extend(hits.map(|hit| row(segment, target, engine, *file, sha256, hit)));
@@ -162,7 +166,7 @@ pub fn merge(
                     incomplete.add_failure(segment, *file, failure);
                 }
                 // A rule that needs a dataset's value may have missed the file, or matched it wrongly.
-                if program.uses_enrichment && segment.lookups.is_incomplete(*file) {
+                if program.uses_enrichment() && segment.lookups.is_incomplete(*file) {
                     incomplete.add_failed_lookup(segment, *file, program);
                 }
                 match hashes.map(|hashes| hashes.sha256).or(segment.hashes.get(*file)) {

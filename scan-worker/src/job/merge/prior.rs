@@ -96,7 +96,11 @@ impl Rescan<'_> {
         match self.excepted.get(&file) {
             Some(Exception::Gone) => true,
             Some(_) => is_reused || self.target.kept.contains_key(&file) || self.current_unit(row).is_some(),
-            None => is_reused || (self.incomplete.may_hide(row) && self.current_unit(row) == Some(row.unit)),
+            None if is_reused => true,
+            None => {
+                let has_reached = self.segment.lookups.has_reached(row);
+                self.incomplete.may_hide(row, has_reached) && self.current_unit(row) == Some(row.unit)
+            }
         }
     }
 }

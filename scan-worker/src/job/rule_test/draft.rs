@@ -6,7 +6,7 @@ use protocol::v1;
 use types::{Digest, DisabledRules, RulesetId, RulesetKey, RulesetSource, RulesetVersion, SegmentArchives, Tenant};
 
 use crate::{
-    job::{Target, analysis, merge::Prior, prepare::PreparedTarget, request::Version},
+    job::{Target, analysis, prepare::PreparedTarget, request::Version},
     pool::{AnalyzedRules, DraftCosts, TargetRules},
 };
 
@@ -56,6 +56,7 @@ impl Draft {
             was_partial: false,
             is_query: false,
             lifecycle: Default::default(),
+            values: None,
         };
         Self { target, part: Arc::new(AnalyzedRules { draft_costs: Some(DraftCosts::default()), ..part }) }
     }
@@ -70,7 +71,7 @@ impl Draft {
 
     pub(super) fn prepare(&self) -> PreparedTarget {
         let parts = TargetRules { delta: Arc::clone(&self.part), full: Some(Arc::clone(&self.part)), is_query: false };
-        PreparedTarget { index: 0, target: self.target.clone(), parts, prior: Prior::default() }
+        PreparedTarget::new(0, self.target.clone(), parts)
     }
 
     /// Returns the cost of each rule that has run since the last call.

@@ -19,7 +19,7 @@ use telemetry::chain;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
-use types::{FileOrdinal, Name, SegmentOrdinal, Tenant};
+use types::{FileOrdinal, SegmentOrdinal, Tenant};
 
 pub(super) use self::{
     budget::RoundSize,
@@ -34,8 +34,9 @@ use self::{
     tally::Tally,
 };
 use super::{
-    Corpus, Runner,
-    index::required_hashes,
+    Corpus, CorpusDatasets, Runner,
+    index::hunts_hashes,
+    lookups::LookupResults,
     merge::Merged,
     scan::{ScanError, plan_passes},
 };
@@ -111,7 +112,7 @@ impl Runner {
         let mut budget = Budget::new(Duration::from_millis(time_limit_ms), max_bytes, &mut samples);
         let mut results = Vec::new();
         let mut indexed = Vec::new();
-        let hunts_hashes = required_hashes(&draft.units()).is_some();
+        let hunts_hashes = hunts_hashes(&draft.units());
         for sample in samples {
             let v1::CorpusSample { corpus, known_good, files, bytes, segments } = sample;
             let has_index = corpus.as_ref().is_some_and(|corpus| corpus.index_percent > 0);
@@ -142,7 +143,13 @@ impl Runner {
         let source = Origin::Uploaded(Upload::new(0).map_err(environment)?.finish());
         let entry = FileEntry { key: b"empty".to_vec(), size: 0, etag: String::new() };
         let manifest = Arc::new(Manifest { files: vec![entry], discriminator: 0 });
-        self.scan_round(draft, SegmentFiles::new(source, manifest, None, 1), &[], &Meter::default()).await?;
+        self.scan_round(
+            draft,
+            SegmentFiles::new(source, manifest, None, 1),
+            &CorpusDatasets::default(),
+            &Meter::default(),
+        )
+        .await?;
         draft.costs();
         Ok(())
     }
@@ -190,7 +197,7 @@ impl Runner {
         &self,
         draft: &Draft,
         files: SegmentFiles,
-        datasets: &[Name],
+        datasets: &CorpusDatasets,
         meter: &Meter,
     ) -> Result<Merged, Failure> {
         Ok(self.scan_and_hash(draft, files, datasets, meter).await?.0)
@@ -201,7 +208,7 @@ impl Runner {
         &self,
         draft: &Draft,
         files: SegmentFiles,
-        datasets: &[Name],
+        datasets: &CorpusDatasets,
         meter: &Meter,
     ) -> Result<(Merged, Hashes), Failure> {
         let owner = TaskOwner { tenant: draft.tenant().clone(), meter: meter.clone(), lease: None, job: None };
@@ -209,7 +216,8 @@ impl Runner {
         let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
         let mut passes = plan_passes(&files, &prepared);
         self.skip_unmatchable(&files, &prepared, &mut passes).await;
-        let scanned = match self.scan_passes(owner, files, passes, &prepared, datasets, &never_cancelled).await {
+        let lookups = LookupResults::new(datasets.clone());
+        let scanned = match self.scan_passes(owner, files, passes, &prepared, lookups, &never_cancelled).await {
             Ok(scanned) => scanned,
             Err(ScanError::Cancelled) => return Err(Failure::Environment("the scan was cancelled".to_owned())),
             Err(ScanError::Transient(reason)) => return Err(Failure::Environment(reason)),

@@ -161,7 +161,8 @@ impl Search<'_> {
             let mut files = segment_files(self.source, round, self.corpus.max_file_bytes);
             self.runner.enable_archives(&mut files, self.corpus.archives).await;
             let (meter, started) = (Meter::default(), Instant::now());
-            let scan = Box::pin(self.runner.scan_round(self.draft, files, &[], &meter));
+            let no_datasets = super::CorpusDatasets::default();
+            let scan = Box::pin(self.runner.scan_round(self.draft, files, &no_datasets, &meter));
             match timeout_at(self.stop_at + GRACE_PERIOD, scan).await {
                 Ok(merged) => page.add(self.source, round, merged?),
                 Err(_) => page.add_timed_out(self.source, round),

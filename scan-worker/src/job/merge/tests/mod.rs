@@ -52,6 +52,7 @@ fn target(excepted: &[u32]) -> Target {
         was_partial: false,
         is_query: false,
         lifecycle: Default::default(),
+        values: None,
     }
 }
 

@@ -30,7 +30,12 @@ impl Cluster {
             let sample = v1::TestRulesRequest { against, files, checks_samples: false, ..request.clone() };
             let sampled = self.send_test(sample).await?;
             let listed = self.send_test(v1::TestRulesRequest { skips_sample: true, ..request }).await?;
-            Ok(v1::TestRulesResponse { comparison: listed.comparison, chosen: listed.chosen, ..sampled })
+            let mut response =
+                v1::TestRulesResponse { comparison: listed.comparison, chosen: listed.chosen, ..sampled };
+            response.unset_variables.extend(listed.unset_variables);
+            response.unset_variables.sort_by(|a, b| a.corpus.cmp(&b.corpus));
+            response.unset_variables.dedup();
+            Ok(response)
         })
     }
 

@@ -68,6 +68,16 @@ impl FileScan {
     }
 }
 
+/// Returns the reason why no dataset set the `unset_variables` of `response`, for
+/// [`describe_unset`](crate::dataset_values::describe_unset).
+pub fn unset_reason(response: &v1::ScanFileResponse) -> String {
+    match &response.datasets[..] {
+        [] if response.corpus.is_empty() => "the file was looked up in no dataset".to_owned(),
+        [] => format!("corpus {} has no datasets", response.corpus),
+        datasets => format!("no such value comes from {}", datasets.join(" or ")),
+    }
+}
+
 /// Returns the reason why a ruleset's result is incomplete, unless it only repeats a problem of the `archive`.
 fn failure(answer: &v1::FileAnswer, archive: Option<&ArchiveReport>) -> Option<(Cause, String)> {
     let v1::FileAnswer { ruleset, version: _, exception, partly_scanned, failed, unanswered, reason } = answer;

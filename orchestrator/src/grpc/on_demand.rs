@@ -13,10 +13,16 @@ use scheduling::{Corpus, RulesetState, State};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use types::{ArchiveLimits, CorpusId, Digest, RuleSupport, RulesetId, Tenant};
+use types::{ArchiveLimits, CorpusId, Digest, RulesetId, Tenant};
 
 use super::{
-    candidates, files::file_action, first_message, gate, overrides::ScanRules, search, verdicts::unavailable,
+    candidates,
+    files::file_action,
+    first_message, gate,
+    overrides::ScanRules,
+    scan_datasets::{self, ScanDatasets},
+    search,
+    verdicts::unavailable,
     worker::identify,
 };
 use crate::{
@@ -84,7 +90,12 @@ impl on_demand_server::OnDemand for Service {
         let requests_archives = header.archives.is_some_and(|setting| setting.enabled);
         let mut order = build_order(&state, &tenant, header, &self.0.storage.store)?;
         order.candidates = Box::pin(select_segments(&self.0, &state, &order)).await?;
-        let needed_kind = orders::kind_for_support(needed_support(&state, &order.targets));
+        let is_upload = matches!(order.file, Some(scan_file_order::File::Sent(_)));
+        let upload_datasets = is_upload.then(|| ScanDatasets::for_upload(&state, &order.targets));
+        if let Some(datasets) = &upload_datasets {
+            datasets.add_to(&mut order);
+        }
+        let needed_kind = needed_kind(&state, &order);
         let scan_rules = ScanRules::new(&state, &tenant, &order.targets);
         drop(state); // the scan may take minutes
         let with_archives = order.corpora.iter().filter(|corpus| corpus.archives.is_some());
@@ -136,6 +147,8 @@ impl on_demand_server::OnDemand for Service {
                     )));
                 }
                 scan_rules.apply(&self.0.storage.store, &mut response).await.map_err(unavailable)?;
+                let described = scan_datasets::describe_scan(&self.0, &tenant, upload_datasets, &rules, &mut response);
+                Box::pin(described).await.map_err(unavailable)?;
                 if let Some(path) = stored_path {
                     let unread = |_| Status::failed_precondition("no ruleset could scan the file; check the rulesets");
                     let sha256 = Digest::try_from(response.sha256.as_slice()).map_err(unread)?;
@@ -278,7 +291,17 @@ fn build_order(
     let targets = targets(state, tenant, rulesets)?;
     let (storage_url, storage_marker) = (store.url().to_owned(), store.marker().unwrap_or_default().to_owned());
     let (file, candidates) = (Some(file), Vec::new());
-    Ok(v1::ScanFileOrder { storage_url, storage_marker, targets, corpora, file, archives, passwords, candidates })
+    Ok(v1::ScanFileOrder {
+        storage_url,
+        storage_marker,
+        targets,
+        corpora,
+        file,
+        archives,
+        passwords,
+        candidates,
+        ..Default::default()
+    })
 }
 
 /// Returns the segments that can have the order's stored file, for each corpus whose catalogs or hash index can tell.
@@ -335,9 +358,13 @@ fn check_passwords(header: &v1::ScanFileWish) -> Result<(), Status> {
     Ok(())
 }
 
-fn needed_support(state: &State, targets: &[v1::ScanTarget]) -> RuleSupport {
-    let rulesets = targets.iter().filter_map(|target| state.ruleset(RulesetId(target.ruleset_id)));
-    rulesets.map(|ruleset| ruleset.current().needed_support()).max().unwrap_or_default()
+/// Returns the kind of order that a worker must support for this scan, or `None` if every worker can run it.
+fn needed_kind(state: &State, order: &v1::ScanFileOrder) -> Option<v1::OrderKind> {
+    if order.dataset_roles.is_some() || order.corpora.iter().any(orders::needs_roles) {
+        return Some(v1::OrderKind::DatasetRoles);
+    }
+    let rulesets = order.targets.iter().filter_map(|target| state.ruleset(RulesetId(target.ruleset_id)));
+    orders::kind_for_support(rulesets.map(|ruleset| ruleset.current().needed_support()).max().unwrap_or_default())
 }
 
 fn targets(state: &State, tenant: &Tenant, requested: Vec<String>) -> Result<Vec<v1::ScanTarget>, Status> {

@@ -92,6 +92,7 @@ impl<'a> ClusterRules<'a> {
         let analyze = move || -> anyhow::Result<_> {
             artifact.validate()?;
             unknown_names.warn(&label, &artifact, &disabled);
+            super::warn_about_datasets(&label, &artifact);
             let disabled = Disabled { to: disabled, ..Disabled::default() };
             Ok(analysis::program(&artifact, None, &disabled, Limits::for_rules(artifact.source_bytes()))?)
         };

@@ -72,6 +72,7 @@ impl<'a> FileRules<'a> {
         self.attempted = self.snapshot();
         let compiled = compile_for_scanners(self.path, self.options, self.json)?;
         self.unknown_names.warn("rules", &compiled.artifact, &types::DisabledRules::default());
+        super::warn_about_datasets("rules", &compiled.artifact);
         let units = self.unknown_names.apply(compiled.program);
         let old = self.rules.rulesets.first();
         if old.is_none_or(|old| old.units.bytes() != units.bytes()) {

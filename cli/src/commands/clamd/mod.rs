@@ -218,3 +218,12 @@ fn log_verdict(path: Option<&Path>, verdict: &Verdict) {
     }
     notify(line);
 }
+
+/// Warns if a newly loaded ruleset uses variables that only datasets set.
+fn warn_about_datasets(ruleset: &str, artifact: &types::RulesetArtifact) {
+    let variables: Vec<_> = rules::dataset_variables(&artifact.sources).iter().map(ToString::to_string).collect();
+    if !variables.is_empty() {
+        let warning = client::dataset_values::describe_unset(&variables, "clamd queries no datasets");
+        notify(format!("warning: {ruleset}: {warning}"));
+    }
+}

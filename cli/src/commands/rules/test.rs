@@ -7,7 +7,7 @@ use authoring::{
     comparison::{Comparison, ComparisonVerdict},
     test_report::{ChosenFile, ChosenResult, RuleTest, RuleTestEstimate, RuleTestMatch, RuleTestSample},
 };
-use client::{Cluster, coverage::Coverage};
+use client::{Cluster, coverage::Coverage, dataset_values::describe_unset};
 use protocol::v1;
 use types::Name;
 
@@ -91,7 +91,7 @@ pub(super) async fn run(args: Test, ctx: &mut Context) -> Result<()> {
         files,
     };
     let report = RuleTest::new(ctx.cluster.test_rules(request).await?, &program.units);
-    let by_hash = program.units.iter().all(|unit| unit.precondition.tests_only_hashes());
+    let by_hash = program.units.iter().all(|unit| unit.requires_known_bad || unit.precondition.tests_only_hashes());
     let printed = if ctx.out.is_json() {
         ctx.out.object(&report)
     } else {
@@ -100,6 +100,10 @@ pub(super) async fn run(args: Test, ctx: &mut Context) -> Result<()> {
     let printed = printed.and_then(|()| ctx.out.flush());
     if !ctx.out.is_json() {
         warn_about_index(&report);
+        for unset in &report.unset_variables {
+            let reason = format!("no dataset of corpus {} has such a value", unset.corpus);
+            notify(format!("warning: {}", one_line(&describe_unset(&unset.variables, &reason))));
+        }
         if let Some(samples) = report.comparison.as_ref().filter(|_| against.is_none()) {
             comparison::warn_about_samples(samples);
         }

@@ -47,6 +47,7 @@ use crate::{
 };
 
 const CHANGED: &str = "it changed during its scan; scan it again once it is complete";
+const NO_DATASETS: &str = "local scans query no datasets; scans with --on-cluster do";
 const UNREADABLE: &str = "the file could not be read to its end, or was truncated";
 
 #[derive(Debug, clap::Args)]
@@ -185,6 +186,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     };
     let mut reporter = Reporter::new(out, args);
     reporter.receipt.feeds.clone_from(&rulesets.feeds);
+    reporter.unset_variables(rulesets.dataset_variables.clone(), NO_DATASETS);
     let (error_sender, dir_errors) = channel();
     let mut skipped = Skipped::default();
     let list = |queue: &Queue| {

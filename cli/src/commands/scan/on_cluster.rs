@@ -85,6 +85,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
         match response {
             Ok(response) => {
                 listed.bytes += response.bytes;
+                reporter.unset_variables(response.unset_variables.clone(), &::client::scan::unset_reason(&response));
                 *(if response.archives_enabled { &mut archives_on } else { &mut archives_off }) += 1;
                 let mut scan = FileScan::from_response(&response, ctx.cluster.tenant().to_string())?;
                 // The response is ordered by ruleset, but a member's findings are printed together.

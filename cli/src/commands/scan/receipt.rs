@@ -40,6 +40,9 @@ pub(super) struct Receipt {
     pub(super) archives: ArchiveTotals,
     /// Number of UPX-packed programs among the scanned files and their members. They change no outcome.
     pub(super) packed_programs: u64,
+    /// The dataset variables that the rules used without a value from a dataset.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) unset_variables: Vec<String>,
     pub(super) not_listed: Skipped,
     pub(super) folders_unreadable: u64,
     /// Number of folder placeholders in buckets. They are included in `not_listed.special`.

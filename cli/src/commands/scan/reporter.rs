@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::Result;
-use client::scan::FileScan;
+use client::{dataset_values::describe_unset, scan::FileScan};
 use findings::Finding;
 use local_scan::ListingTotals;
 use tokio::time::Instant;
@@ -143,6 +143,21 @@ impl<'a> Reporter<'a> {
         }
         self.clear_bar();
         notify(format!("warning: {message}"));
+    }
+
+    /// Warns once about each of the `variables` that no dataset sets.
+    pub(super) fn unset_variables(&mut self, mut variables: Vec<String>, reason: &str) {
+        variables.retain(|variable| !self.receipt.unset_variables.contains(variable));
+        if variables.is_empty() {
+            return;
+        }
+        let message = one_line(&describe_unset(&variables, reason));
+        if let Some(export) = &mut self.export {
+            export.warning("unset_variables", &message);
+        }
+        self.clear_bar();
+        notify(format!("warning: {message}"));
+        self.receipt.unset_variables.append(&mut variables);
     }
 
     pub(super) fn tick(&mut self, listed: ListingTotals) -> Result<()> {

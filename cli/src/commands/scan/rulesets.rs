@@ -39,6 +39,8 @@ pub(super) struct Rulesets {
     pub(super) units: EncodedUnits,
     /// Whether any rule can have findings.
     pub(super) has_rules: bool,
+    /// The names of the dataset variables that the rules use.
+    pub(super) dataset_variables: Vec<String>,
     pub(super) feeds: Vec<UsedRevision>,
 }
 
@@ -104,7 +106,10 @@ impl Rulesets {
             Some(units) => units,
             None => combine(&rulesets, &artifacts, options)?,
         };
-        Ok(Self { rulesets, units, has_rules, feeds })
+        let used: BTreeSet<_> =
+            artifacts.iter().flat_map(|artifact| rules::dataset_variables(&artifact.sources)).collect();
+        let dataset_variables = used.iter().map(ToString::to_string).collect();
+        Ok(Self { rulesets, units, has_rules, dataset_variables, feeds })
     }
 
     /// Returns the ruleset and the unit that report `hit`, and restores the namespace that it has in that ruleset.

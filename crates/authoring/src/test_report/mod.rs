@@ -17,6 +17,7 @@ pub use self::{
     context::{ContextWindow, TestContextRequest},
     schema::{
         RuleTest, RuleTestEstimate, RuleTestMatch, RuleTestPattern, RuleTestRule, RuleTestSample, RuleTestUnscanned,
+        RuleTestUnset,
     },
 };
 use crate::weak;
@@ -48,10 +49,15 @@ impl RuleTest {
             elapsed_seconds: response.elapsed_ms as f64 / 1e3,
             comparison: response.comparison.map(Into::into),
             chosen: response.chosen.into_iter().map(ChosenFile::from).collect(),
+            unset_variables: response.unset_variables.into_iter().map(unset).collect(),
         };
         authors::add(&mut test, units);
         test
     }
+}
+
+fn unset(v1::UnsetInCorpus { corpus, variables }: v1::UnsetInCorpus) -> RuleTestUnset {
+    RuleTestUnset { corpus, variables }
 }
 
 /// Returns `amount × whole ÷ part`, rounded to the nearest integer, or 0 if `part` is 0.

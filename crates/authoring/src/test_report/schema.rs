@@ -38,6 +38,16 @@ pub struct RuleTest {
     pub comparison: Option<Comparison>,
     /// The result for each file that the request named, in order.
     pub chosen: Vec<ChosenFile>,
+    /// The tested corpora in which a variable of the rules had its default value, sorted by name.
+    pub unset_variables: Vec<RuleTestUnset>,
+}
+
+/// The variables that the rules use and that no dataset of a corpus sets.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RuleTestUnset {
+    pub corpus: String,
+    /// Names such as `known_good`.
+    pub variables: Vec<String>,
 }
 
 /// The part of a corpus that a test scanned.

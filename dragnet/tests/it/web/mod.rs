@@ -2,6 +2,7 @@
 
 mod catalog;
 mod client;
+mod dataset_scans;
 mod dataset_values;
 mod documents;
 mod files;

@@ -13,7 +13,7 @@ use types::{CorpusId, Name, RulesetArtifact, RulesetKey, Tenant};
 
 use self::locate::Locator;
 pub(super) use self::strings::count_strings;
-use super::{coverage, gate, hosts::PathHosts, rules::parse_name};
+use super::{coverage, gate, hosts::PathHosts, rules::parse_name, scan_datasets};
 use crate::{
     auth::Caller,
     leader::orders,
@@ -73,8 +73,8 @@ pub(super) async fn test(
 
     let mut response = v1::TestRulesResponse { gaps: Some(v1::AnswerCoverage::default()), ..Default::default() };
     if let Some(selection) = selection {
-        let (engine, conventions) = (draft.engine, draft.conventions);
-        let rules = rule_test::Rules { engine, conventions, artifact, disabled: types::DisabledRules::default() };
+        let support = rule_test::needed_support(&draft);
+        let rules = rule_test::Rules { support, artifact, disabled: types::DisabledRules::default() };
         response = Box::pin(test.sample(&selection, rules, seed)).await?;
     }
     if !wanted.is_empty() {
@@ -84,6 +84,7 @@ pub(super) async fn test(
         let known_good = if known_good.is_empty() { None } else { Some(parse_name(&known_good)?) };
         response.comparison = Some(Box::pin(test.compare(&draft, against.as_ref(), known_good)).await?);
     }
+    scan_datasets::describe_test(node, &test.tenant, &draft, &mut response);
     hosts.add_to_matches(&mut response.matches);
     for file in &mut response.chosen {
         hosts.add_to_matches(&mut file.matches);

@@ -109,6 +109,8 @@ pub(super) fn result(
         rulesets: response.answers.iter().map(ruleset).collect(),
         members: archive.members,
         packed_programs: response.packed_programs,
+        datasets: response.datasets,
+        unset_variables: response.unset_variables,
         problems,
     })
 }

@@ -178,6 +178,11 @@ pub(crate) struct ScanResult {
     pub(crate) members: u64,
     /// Number of UPX-packed programs among the file and its members. They do not change the verdict.
     pub(crate) packed_programs: u32,
+    /// The datasets in which the file was looked up: those of the corpora in which the rulesets hunt.
+    pub(crate) datasets: Vec<String>,
+    /// The variables that the rules use and that none of those datasets sets, such as `known_good`. They had their
+    /// default values.
+    pub(crate) unset_variables: Vec<String>,
     /// The reasons why the scan is incomplete: some rules have no result for the file or for a part of it.
     pub(crate) problems: Vec<String>,
 }

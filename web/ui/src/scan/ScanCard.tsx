@@ -7,6 +7,7 @@ import { CorpusLink } from "../corpora/CorpusLink";
 import { MatchList } from "../files/MatchList";
 import { describeCauses } from "../hunts/outcomes";
 import { formatBytes, plural } from "../lib/format";
+import { UnsetVariables } from "../rules/UnsetVariables";
 import { Badge, Button, Card, ErrorNotice, Facts, Hash, Link, Notice, Severity, severityRank, Text } from "../ui";
 import type { Scan } from "./scans";
 
@@ -74,6 +75,7 @@ function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: st
             formatBytes(result.size) + (result.members > 0 ? `, ${plural(result.members, "archive member")}` : ""),
           ],
           ["Rulesets", result.rulesets.map(({ name, version }) => `${name} (version ${version})`).join(", ") || "None"],
+          result.datasets.length > 0 ? ["Datasets", result.datasets.join(", ")] : null,
         ]}
       />
       {corpus && (
@@ -86,6 +88,7 @@ function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: st
           )}
         </Notice>
       )}
+      <UnsetVariables variables={result.unset_variables} />
       {result.problems.map((problem, index) => (
         <Notice key={index} tone="warning">
           <Text value={problem} />

@@ -8,6 +8,7 @@ import { Gaps } from "../../find/Verdict";
 import { formatBytes, formatCount, formatDuration, formatPercent, plural } from "../../lib/format";
 import { Badge, Button, Notice, Progress, Stat, Text } from "../../ui";
 import { isListRule } from "../hashList";
+import { UnsetVariables } from "../UnsetVariables";
 import { ChosenFiles } from "./ChosenFiles";
 import { Comparison } from "./Comparison";
 import { Matches, TestSection, Unscanned } from "./TestLists";
@@ -27,6 +28,9 @@ export function TestResult({ result, onResample }: TestResultProps) {
   const hasSample = result.corpora.length > 0 || result.known_good !== null;
   return (
     <>
+      {result.unset_variables.map((unset) => (
+        <UnsetVariables key={unset.corpus} {...unset} />
+      ))}
       <ChosenFiles files={result.chosen} />
       {result.comparison && <Comparison comparison={result.comparison} />}
       {hasSample && <SampleResult result={result} onResample={onResample} />}

@@ -39,7 +39,7 @@ impl Kv {
         kv
     }
 
-    fn command(&self, command: &[&str]) -> String {
+    pub(crate) fn command(&self, command: &[&str]) -> String {
         let output = Command::new("redis-cli").args(["-p", &self.port.to_string()]).args(command).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     }
@@ -49,8 +49,13 @@ impl Kv {
         assert_eq!(self.command(&["SET", &digest_of(content).to_string(), value]).trim(), "OK");
     }
 
+    /// Removes the value under the hash of `content`.
+    pub(crate) fn remove(&self, content: &[u8]) {
+        assert_eq!(self.command(&["DEL", &digest_of(content).to_string()]).trim(), "1");
+    }
+
     /// Changes whether the server answers lookups.
-    fn serve(&self, is_served: bool) {
+    pub(crate) fn serve(&self, is_served: bool) {
         let rule = if is_served { "+mget" } else { "-mget" };
         assert_eq!(self.command(&["ACL", "SETUSER", "default", rule]).trim(), "OK");
     }
@@ -176,7 +181,7 @@ async fn rules_use_enrichment_and_findings_record_it() {
 }
 
 /// Returns a command for the `dragnet` binary next to the worker's, running in `dir`.
-fn dragnet(dir: &Path) -> Command {
+pub(crate) fn dragnet(dir: &Path) -> Command {
     let mut command = Command::new(workspace_program("dragnet"));
     command.current_dir(dir).stdin(Stdio::null());
     command

@@ -9,6 +9,7 @@ mod containers;
 mod content_encoding;
 mod content_index;
 mod costs;
+mod dataset_values;
 mod disabled_rules;
 mod enrichment;
 mod environment;

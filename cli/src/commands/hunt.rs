@@ -130,12 +130,14 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
     ]);
     for hunt in &hunts {
         let Row { receipt, units_new, units_carried, .. } = row(hunt)?;
+        // A file can be both pending and unchecked.
+        let checked = receipt.stored_files.saturating_sub(receipt.dataset_check.unchecked_files);
         table.row([
             receipt.ruleset.to_owned(),
             receipt.version.to_string(),
             receipt.corpus.to_owned(),
             state(hunt),
-            percent(Progress::from_hunt(hunt).files_done, receipt.stored_files),
+            percent(Progress::from_hunt(hunt).files_done.min(checked), receipt.stored_files),
             count(receipt.stored_files),
             bytes(receipt.stored_bytes),
             count(receipt.outcomes.matched),

@@ -76,12 +76,14 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
         "max_file_bytes": 512 << 20, "listing_interval_ms": 5_000, "datasets": [], "include": [], "exclude": [],
         "archives": limits(8, 100_000, 4 << 30), "adaptive_listing": true, "events": null, "index_percent": null,
         "compaction": true, "all_hashes": true, "read_budget": null, "host_pattern": null, "gating_rulesets": [],
-        "max_container_bytes": 32_u64 << 30, "scan_large_files": false,
+        "max_container_bytes": 32_u64 << 30, "scan_large_files": false, "dataset_roles": {},
     });
     for (flags, changes) in [
         ("--max-file-size 1KiB", json!({"max_file_bytes": 1024})),
         ("--list-every 1h", json!({"listing_interval_ms": 3_600_000, "adaptive_listing": false})),
         ("--dataset b --dataset a", json!({"datasets": ["b", "a"]})),
+        ("--dataset b:good --dataset a", json!({"dataset_roles": {"b": "good"}})),
+        ("--dataset b --dataset a", json!({"dataset_roles": {}})),
         ("--include *.exe --include *.dll", json!({"include": ["*.exe", "*.dll"]})),
         ("--exclude old/**", json!({"exclude": ["old/**"]})),
         ("--max-archive-members 7 --max-archive-size 1MiB", json!({"archives": limits(8, 7, 1 << 20)})),
@@ -176,6 +178,37 @@ fn adding_again_names_every_change_and_warns_about_resets() {
     assert!(admin.put(&path, &json!({"url": dir, "excludes": []})).error(400).contains("unknown field `excludes`"));
     let gated = admin.patch(&path, &json!({"gating_rulesets": ["typo"]})).ok();
     assert_eq!(gated["warnings"], json!(["ruleset typo does not exist; no file becomes clean until you push it"]));
+}
+
+#[test]
+fn changes_of_datasets_name_their_consequences() {
+    let cluster = Cluster::start();
+    add_corpus(&cluster, "files", &[]);
+    let rules = cluster.write_dir(
+        "team",
+        &[("a.yar", "rule unknown { strings: $a = \"unknown program\" condition: $a and not known_good }")],
+    );
+    let unset = "ruleset team uses known_good, but no dataset of corpus files sets it, so it is false for every file; \
+                 declare a set of hashes with `dragnet corpus set files --dataset NAME:good`, and repeat any other \
+                 datasets";
+    let pushed = cluster.objects(&["rules", "push", rules.to_str().unwrap()]).remove(0);
+    assert_eq!(pushed["dataset_warnings"], json!([unset]));
+    assert!(cluster.ok("corpus show files").contains(&format!("\nwarning      {unset}\n")));
+    cluster.fails("hunt rescan --datasets", "no selected hunt is in a corpus with datasets");
+
+    let expected = "\
+corpus files: datasets nsrl:good, bazaar:bad (was none)
+corpus files: files whose dataset values change will be rescanned
+ruleset known-bad hunts for the files listed in bazaar
+";
+    assert_eq!(cluster.ok("corpus set files --dataset nsrl:good --dataset bazaar:bad"), expected);
+    assert!(!cluster.ok("corpus show files").contains(unset));
+
+    let (_, warnings) = cluster.streams("corpus set files --no-datasets", 0);
+    let removed = "warning: dataset nsrl is no longer declared good, so rules with `not known_good` can match every file \
+                   that it lists; to undo this: dragnet corpus set files --dataset nsrl:good --dataset bazaar:bad";
+    assert_eq!(warnings.lines().next(), Some(removed));
+    assert!(warnings.contains(unset), "{warnings}");
 }
 
 #[test]

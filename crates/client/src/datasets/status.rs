@@ -212,7 +212,10 @@ pub fn unset_warning(variable: &str, rulesets: &[String], corpora: &[&str]) -> S
         }
         _ => (format!("corpora {}", corpora.join(", ")), "CORPUS"),
     };
-    let declare = |role| format!("declare a set of hashes, as in `dragnet corpus set {corpus} --dataset NAME:{role}`");
+    let declare = |role| {
+        let command = format!("dragnet corpus set {corpus} --dataset NAME:{role}");
+        format!("declare a set of hashes with `{command}`, and repeat any other datasets")
+    };
     let (value, remedy) = match variable {
         "known_good" => ("is false", declare(DatasetRole::Good)),
         "known_bad" => ("is false", declare(DatasetRole::Bad)),
@@ -262,7 +265,7 @@ mod tests {
         assert_eq!(
             unset_warning("known_good", &rulesets[..1], &["mail"]),
             "ruleset team uses known_good, but no dataset of corpus mail sets it, so it is false for every file; declare \
-             a set of hashes, as in `dragnet corpus set mail --dataset NAME:good`"
+             a set of hashes with `dragnet corpus set mail --dataset NAME:good`, and repeat any other datasets"
         );
         assert_eq!(
             unset_warning("package", &rulesets, &["a", "b", "c", "d", "e", "f", "g"]),

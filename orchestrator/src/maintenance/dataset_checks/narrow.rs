@@ -155,7 +155,56 @@ fn with_known_hashes(state: &State, id: CorpusId, corpus: &Corpus, changed: &[&W
 
 #[cfg(test)]
 mod tests {
+    use scheduling::{Command, HashIndexCommand, IndexedSegment, Lacking, RescanScope, SegmentGrant};
+    use types::{Digest, FileOrdinal, IdentityLevel, RulesetId, Timestamp};
+
     use super::*;
+    use crate::{
+        leader::hash_index::INCOMPLETE_ARCHIVES,
+        testing::fixtures::{SESSION, commit, scan_segment, state_with},
+    };
+
+    #[test]
+    fn index_rules_out_no_segment_that_is_uncovered_busy_or_lacks_a_hash() {
+        let mut state = state_with(&[("red", 6)]);
+        let corpus = CorpusId(1);
+        let level = state.corpus(corpus).unwrap().spec.identity_level();
+        for (segment, level) in (0..).zip([level, level, level, level, level, IdentityLevel::NONE]) {
+            scan_segment(&mut state, 100 + 2 * u64::from(segment), SegmentOrdinal(segment), Some(level));
+        }
+        let record = |counts, lacking| IndexedSegment { pack: 1, start: 0, rows: 1, counts, lacking };
+        let gaps = vec![v1::CoverageGap::new(v1::CoverageGapKind::NotHashed, "things", 1)];
+        let gaps = v1::AnswerCoverage { gaps, skipped: None };
+        let not_hashed = crate::maintenance::hash_index::counts::encode(&v1::HashCoverage::default(), &gaps);
+        // Segment 4 is not covered, and the identities of segment 5 are incomplete.
+        let records = [
+            (0, record(Vec::new(), Lacking::Nothing)),
+            (1, record(Vec::new(), Lacking::Nothing)),
+            (2, record(not_hashed, Lacking::Files(vec![FileOrdinal(0)]))),
+            (3, record(vec![(INCOMPLETE_ARCHIVES, 1)], Lacking::Nothing)),
+            (5, record(Vec::new(), Lacking::Nothing)),
+        ];
+        let records = records.map(|(segment, record)| (SegmentOrdinal(segment), record));
+        let segments = records.iter().map(|(segment, _)| *segment).collect();
+        let begin = HashIndexCommand::BeginBuild { id: 1, segments };
+        commit(&mut state, 200, Command::HashIndex { corpus, command: begin });
+        let finish = HashIndexCommand::FinishBuild { id: 1, buckets: 1, segments: records.into() };
+        commit(&mut state, 201, Command::HashIndex { corpus, command: finish });
+
+        let changed = WantedHashes::new(&[FileHash::from_slice(Digest::of(b"changed").as_bytes()).unwrap()]);
+        let candidates = |state: &State| {
+            Vec::from_iter(with_known_hashes(state, corpus, state.corpus(corpus).unwrap(), &[&changed]))
+        };
+        assert_eq!(candidates(&state), [0, 1]);
+
+        let rulesets = vec![RulesetId(1)];
+        let scope = RescanScope::Everything { before: Timestamp(u64::MAX) };
+        commit(&mut state, 202, Command::Rescan { hunts: vec![(corpus, rulesets[0])], scope });
+        let grant = SegmentGrant { session: SESSION, corpus, segment: SegmentOrdinal(1), rulesets };
+        commit(&mut state, 203, Command::GrantSegments { grants: vec![grant] });
+        let after_grant = candidates(&state);
+        assert!(after_grant.contains(&0) && !after_grant.contains(&1), "{after_grant:?}");
+    }
 
     #[test]
     fn corpora_share_a_listing_only_for_the_same_change_and_while_it_is_in_use() {

@@ -18,7 +18,7 @@ use client::{
 use findings::{Finding, FindingId, LookupResult, Presence, severity_level};
 use types::{Severity, SuppressionTarget};
 
-use super::story;
+use super::{package_dataset, story};
 
 /// The decisions about the story's files: the path, the state and the note.
 const DECISIONS: [(&str, TriageState, &str); 4] = [
@@ -64,8 +64,7 @@ pub(super) async fn read(cluster: &Cluster) -> Result<Vec<Finding>> {
 /// Triages the first findings. This machine's files are those below the directories `machine`.
 pub(super) async fn triage(cluster: &Cluster, machine: &[PathBuf]) -> Result<Noise> {
     let findings = read(cluster).await?;
-    let is_failed = |finding: &&Finding| has_lookup(finding, |result| matches!(result, LookupResult::Unavailable(_)));
-    let failed = findings.iter().filter(is_failed).count();
+    let failed = findings.iter().filter(|finding| has_failed_lookup(finding)).count();
     ensure!(failed == 0, "the dataset lookup failed for {failed} findings");
 
     let mut noise = Noise::default();
@@ -156,11 +155,12 @@ pub(super) fn is_in(finding: &Finding, path: &str) -> bool {
 
 /// Returns whether the dataset of packages lists a finding's file.
 pub(super) fn is_packaged(finding: &Finding) -> bool {
-    has_lookup(finding, |result| matches!(result, LookupResult::Found(_)))
+    let mut lookups = finding.enrichment.iter();
+    lookups.any(|lookup| lookup.dataset == package_dataset::NAME && matches!(lookup.result, LookupResult::Found(_)))
 }
 
-fn has_lookup(finding: &Finding, is_wanted: fn(&LookupResult) -> bool) -> bool {
-    finding.enrichment.iter().any(|enrichment| is_wanted(&enrichment.result))
+fn has_failed_lookup(finding: &Finding) -> bool {
+    finding.enrichment.iter().any(|lookup| matches!(lookup.result, LookupResult::Unavailable(_)))
 }
 
 fn is_below(finding: &Finding, dir: &Path) -> bool {

@@ -2,7 +2,7 @@
 //! a fictional intrusion.
 //!
 //! ```text
-//! 1 hunt ──► 2 findings ──► 3 threat report ──► 4 new rule ──► 5 failover during a query ──► 6 new files, alerts
+//! 1 hunt ─► 2 findings ─► 3 threat report ─► 4 new rule ─► 5 new hashes ─► 6 failover in a query ─► 7 new files, alerts
 //! ```
 //!
 //! Only the intrusion is staged: the demo runs the same processes as `up` and reads its numbers from the cluster. It
@@ -11,7 +11,9 @@
 //! The link to the UI and the first findings must fit on a screen of 24 lines and 100 columns.
 
 mod alerts;
+mod bad_hashes;
 mod corpus_dirs;
+mod datasets;
 mod failover;
 mod feed;
 mod inbox;
@@ -100,7 +102,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         return Err(UsageError("the demo kills the leader, so it needs 3 orchestrators".to_owned()).into());
     }
     if !datasets.is_empty() || !kv.is_empty() || kv_servers.is_some() {
-        return Err(UsageError("the demo has its own dataset; omit --dataset, --kv, --kv-servers".to_owned()).into());
+        return Err(UsageError("the demo has its own datasets; omit --dataset, --kv, --kv-servers".to_owned()).into());
     }
     let dir_selection = DirSelection::new(&corpus_dirs)?;
     let given = examples.map(|examples| Examples::from_dir(&examples)).transpose()?;
@@ -119,14 +121,8 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     let layout = Layout::create(&root)?;
     let lock = layout.lock()?;
     let chosen_ports = ChosenPorts { web: web.port(), metrics: None };
-    // Include the ports of the key-value servers, although their dataset is not built yet.
-    let kv_ports = |base: u16| {
-        if packages::has_dpkg() {
-            up::kv::planned_ports(base, package_dataset::SHARDS, chosen_ports)
-        } else {
-            Vec::new()
-        }
-    };
+    // Include the ports of the key-value servers, although their datasets are not built yet.
+    let kv_ports = |base: u16| up::kv::planned_ports(base, datasets::SHARDS, chosen_ports);
     let port = up::choose_base(port, 3, chosen_ports, kv_ports).await?;
     if is_default_dir {
         layout.clear(&lock)?;

@@ -20,7 +20,7 @@ pub(super) fn lines(story: &Story, addresses: &[String]) -> Result<Vec<String>> 
     // The comments have no quotes, because an interactive zsh reads them as commands.
     lines.extend([
         "# Find the variants of the web shell, including one that no rule matches.".to_owned(),
-        format!("dragnet file similar {}", story.web_shell_sha256()?),
+        format!("dragnet file similar {}", story.sha256(story::WEB_SHELL)?),
         "# See where the address of the intruder appears.".to_owned(),
         format!("dragnet search {} --corpus {}", story::INTRUDER_ADDRESS, story::CORPUS),
         "# Review the workstation that received the e-mail.".to_owned(),

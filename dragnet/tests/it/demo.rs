@@ -20,10 +20,12 @@ const PACKAGED: &str = "/usr/sbin";
 const PORTS: u16 = 42;
 const SCREEN_ROWS: usize = 24;
 const SCREEN_COLUMNS: usize = 100;
-const MAX_LINES: usize = 66;
+const MAX_LINES: usize = 71;
 const DEMO_WAIT: Wait = Wait { timeout: TIMEOUT.saturating_mul(3), ..Wait::DEFAULT };
 /// The variant of the web shell that no rule matches.
 const UNMATCHED_VARIANT: &str = "web-02/var/www/shop/lang/en-gb.php";
+/// The file that only the second version of the list of bad hashes has.
+const KEY_COLLECTOR: &str = "ws-014/ProgramData/SyncHelper/collect.cmd";
 
 #[test]
 fn demo_runs_every_step_and_leaves_its_story_in_the_cluster() {
@@ -39,7 +41,7 @@ fn demo_runs_every_step_and_leaves_its_story_in_the_cluster() {
 #[ignore = "needs a minute on 2 cores"]
 fn demo_scans_a_sample_by_default_and_says_so() {
     let reported = run_and_check(&[]);
-    let (before, after) = reported.split_once("1/6").unwrap();
+    let (before, after) = reported.split_once("1/7").unwrap();
     assert!(before.contains("not a full scan") && after.contains("--corpus-dir /usr"), "{reported}");
 }
 
@@ -133,10 +135,13 @@ fn check_steps(reported: &str) {
         "the late rule finds an old file",
         &["version 2 has 1 new finding after ", " days old and looked clean"],
     );
+    assert_line("new hashes read only their files", &["version 2 took effect after ", " and 2 of ", "scanned again"]);
+    assert_line("a new hash finds an old file", &["started ", KEY_COLLECTOR]);
+    assert_line("a withdrawn hash ends a finding", &["ended ", "remote-help.cmd"]);
     assert_line("new files are scanned", &["2 new files scanned after"]);
     assert_line("a new file alerts", &["alert: [high] "]);
     assert_line("an alert links to the UI", &["http://127.0.0.1:", "/findings?tenant=default&finding="]);
-    assert_line("every new finding alerts", &["3 alerts arrived with valid signatures", "0 pending"]);
+    assert_line("every new finding alerts", &["4 alerts arrived with valid signatures", "0 pending"]);
     assert_line("the leader is killed", &["kill -9", ", the leader"]);
     assert_line("a new leader is elected", &[" is the leader after "]);
     assert_line("the query completes", &["the query searched "]);
@@ -168,9 +173,11 @@ fn check_inbox(cluster: &Cluster, reported: &str) {
             }
         }
     }
-    assert_eq!(story.len(), 16, "{story:#?}");
+    assert_eq!(story.len(), 17, "{story:#?}");
     assert!(reported.contains(&format!("the inbox has {open} open findings")), "{reported}");
     assert!(story.iter().all(|(path, _)| *path != UNMATCHED_VARIANT), "{story:#?}");
+    let listed: Vec<_> = story.iter().filter(|(path, rule)| *rule == "listed" || *path == KEY_COLLECTOR).collect();
+    assert_eq!(listed, [&(KEY_COLLECTOR, "listed")]);
     let on_staging: Vec<_> = story.iter().filter(|(path, _)| path.starts_with("staging-01/")).collect();
     assert_eq!(on_staging, [&("staging-01/var/www/shop/lib/class-cache.php", "tin_lantern_first_shell")]);
 
@@ -239,8 +246,8 @@ fn lines_on_first_screen(lines: &[&str]) -> usize {
 #[test]
 fn demo_reports_a_port_conflict_before_its_first_step() {
     let port = free_ports(PORTS);
-    // The key-value servers, which start last, are needed only with a dpkg database.
-    let taken = port + if Path::new("/var/lib/dpkg/status").is_file() { 20 } else { 2 };
+    // The port of the first key-value server.
+    let taken = port + 20;
     let _listener = TcpListener::bind(("127.0.0.1", taken)).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let args = ["up", "--demo", "--port", &port.to_string(), "--dir", dir.path().to_str().unwrap()];

@@ -8,12 +8,12 @@ use cli::render::{count, plural};
 use super::Demo;
 use crate::demo::{
     inbox::{self, Noise},
-    package_dataset::Dataset,
+    package_dataset::PackageDataset,
     results, story,
 };
 
 impl Demo<'_> {
-    pub(super) async fn show_findings(&mut self, noise: Noise, dataset: Option<&Dataset>) -> Result<()> {
+    pub(super) async fn show_findings(&mut self, noise: Noise, dataset: Option<&PackageDataset>) -> Result<()> {
         let open = inbox::read(self.cluster).await?;
         let hosts: BTreeSet<_> = open.iter().filter_map(|finding| finding.host.as_ref()).collect();
         let on_hosts = open.iter().filter(|finding| finding.host.is_some()).count();
@@ -32,8 +32,8 @@ impl Demo<'_> {
             "in this machine's files: {open} open, {suppressed} suppressed as routine, {packaged} closed as part of a \
              package"
         ))?;
-        let Some(packages) = dataset.map(Dataset::packages) else {
-            return self.print("NOT SHOWN: datasets, because no dpkg database lists these files");
+        let Some(PackageDataset { packages, .. }) = dataset else {
+            return self.print("NOT SHOWN: the dataset of packages, because no dpkg database lists these files");
         };
         let files = plural(packages.files, "unmodified file");
         let packages = plural(packages.packages as u64, "package");

@@ -16,14 +16,16 @@ use client::default_severity::SeverityChange;
 use futures::future::try_join_all;
 use protocol::v1;
 use tokio::time::Instant;
-use types::{Name, RulesetArtifact};
+use types::{DatasetRole, DatasetRoles, Name, RulesetArtifact};
 
-use super::{Demo, all_caught_up};
+use super::{Datasets, Demo, all_caught_up};
 use crate::{
     demo::{
+        bad_hashes,
         corpus_dirs::{self, Amount, CorpusDir},
+        datasets::{self, Dataset},
         inbox::{self, Noise},
-        package_dataset::{self, Dataset},
+        package_dataset::{self, PackageDataset},
         packages::{self, HashProgress, Packages},
         progress::{during, during_blocking},
         results, scope, story,
@@ -59,29 +61,37 @@ impl Demo<'_> {
         Ok(dirs)
     }
 
-    /// Starts the processes. Returns the dataset that they serve, if this machine has package data.
-    pub(super) async fn start_cluster(
-        &mut self,
-        local: &mut LocalCluster,
-        dirs: &[CorpusDir],
-    ) -> Result<Option<Dataset>> {
+    /// Builds the first versions of the datasets, and starts the processes.
+    pub(super) async fn start_cluster(&mut self, local: &mut LocalCluster, dirs: &[CorpusDir]) -> Result<Datasets> {
         self.heading(1, "Hunt: start a cluster, and scan the files with the example rules and a feed")?;
-        let dataset = self.build_dataset(local, dirs).await?;
+        let layout = &local.config().layout;
+        let bad_hashes = Dataset::create(layout, bad_hashes::NAME)?;
+        let version = Box::pin(bad_hashes::publish(&bad_hashes, 1, self.story, story::SUPPORT_TOOL)).await?;
+        let mut urls = vec![bad_hashes.url().to_owned()];
+        let mut versions = vec![(bad_hashes::NAME, version)];
+        let packages = self.read_packages(layout, dirs).await?;
+        if let Some(packages) = &packages {
+            let version = during(self.out, &"building the dataset", Box::pin(packages.build(1))).await?;
+            packages.dataset.announce(version).await?;
+            urls.push(packages.dataset.url().to_owned());
+            versions.push((package_dataset::NAME, version));
+        }
+        let settings = local.config().settings.clone().with_datasets(urls, Vec::new(), Some(datasets::SHARDS), false);
+        let kv = KvConfig::from_settings(&settings, self.chosen_ports).await?.with_own_shards();
+        local.set_datasets(settings, kv);
+
         let started = Instant::now();
         during(self.out, &"starting the processes", Box::pin(local.start())).await?;
         let scanners = plural(local.config().scanners as u64, "scanner");
         self.print(format!("3 orchestrators and a worker with {scanners} started in {}", elapsed(started.elapsed())))?;
-        let Some((dataset, version)) = dataset else { return Ok(None) };
-        self.wait_until_served(local, version).await?;
-        Ok(Some(dataset))
+        for (name, version) in versions {
+            self.wait_until_served(local, name, version).await?;
+        }
+        Ok(Datasets { bad_hashes, packages })
     }
 
-    /// Builds the dataset and configures the cluster to serve it. Returns `None` if there is no package data.
-    async fn build_dataset(
-        &mut self,
-        local: &mut LocalCluster,
-        dirs: &[CorpusDir],
-    ) -> Result<Option<(Dataset, VersionId)>> {
+    /// Hashes the packaged files in `dirs`. Returns `None` if there are none.
+    async fn read_packages(&mut self, layout: &Layout, dirs: &[CorpusDir]) -> Result<Option<PackageDataset>> {
         if !packages::has_dpkg() {
             return Ok(None);
         }
@@ -92,18 +102,16 @@ impl Demo<'_> {
         if packages.files == 0 {
             return Ok(None);
         }
-        let dataset = Dataset::new(&local.config().layout, packages)?;
-        let version = during(self.out, &"building the dataset", Box::pin(dataset.build(false, true))).await?;
-        let mut settings = local.config().settings.clone();
-        settings =
-            settings.with_datasets(vec![dataset.url().to_owned()], Vec::new(), Some(package_dataset::SHARDS), false);
-        let kv = KvConfig::from_settings(&settings, self.chosen_ports).await?.with_own_shards();
-        local.set_datasets(settings, kv);
-        Ok(Some((dataset, version)))
+        PackageDataset::create(layout, packages).map(Some)
     }
 
-    pub(super) async fn wait_until_served(&mut self, local: &LocalCluster, version: VersionId) -> Result<()> {
-        let served = package_dataset::wait_until_served(&local.config().kv, version);
+    pub(super) async fn wait_until_served(
+        &mut self,
+        local: &LocalCluster,
+        name: &str,
+        version: VersionId,
+    ) -> Result<()> {
+        let served = datasets::wait_until_served(&local.config().kv, name, version);
         during(self.out, &"the key-value servers are loading the dataset", Box::pin(served)).await
     }
 
@@ -112,7 +120,7 @@ impl Demo<'_> {
         &mut self,
         layout: &Layout,
         dirs: &[CorpusDir],
-        has_dataset: bool,
+        has_packages: bool,
         mut link: Option<String>,
     ) -> Result<Noise> {
         // A sample takes seconds, so its link can wait until the inbox is ready. Other directories may take hours.
@@ -122,7 +130,7 @@ impl Demo<'_> {
         // The rules come first, so that the worker reads each file once for all rulesets.
         let rules = self.push_rules().await?;
         let started = Instant::now();
-        self.add_corpora(dirs, has_dataset).await?;
+        self.add_corpora(dirs, has_packages).await?;
         let hunts = self.follow(|_| true, all_caught_up).await?;
         let duration = started.elapsed();
 
@@ -153,7 +161,7 @@ impl Demo<'_> {
         }
     }
 
-    async fn add_corpora(&self, dirs: &[CorpusDir], has_dataset: bool) -> Result<()> {
+    async fn add_corpora(&self, dirs: &[CorpusDir], has_packages: bool) -> Result<()> {
         let request = |name: &str, dir: &Path| {
             let name: Name =
                 name.parse().with_context(|| format!("failed to derive a corpus name from {}", dir.display()))?;
@@ -161,7 +169,7 @@ impl Demo<'_> {
                 key: Some(self.cluster.key(&name)),
                 url: corpus::file_url(dir)?,
                 listing_interval_ms: LISTING_INTERVAL_MS,
-                datasets: if has_dataset { vec![package_dataset::NAME.to_owned()] } else { Vec::new() },
+                datasets: if has_packages { vec![package_dataset::NAME.to_owned()] } else { Vec::new() },
                 ..v1::PutCorpusRequest::default()
             })
         };
@@ -171,12 +179,15 @@ impl Demo<'_> {
         if let Some(dir) = self.examples.samples() {
             self.cluster.put_corpus(request(SAMPLES, &dir)?).await?;
         }
-        let fleet = v1::PutCorpusRequest {
+        let roles = DatasetRoles::from([(bad_hashes::NAME.parse()?, DatasetRole::Bad)]);
+        let mut fleet = v1::PutCorpusRequest {
+            dataset_roles: Some((&roles).into()),
             listing_interval_ms: STORY_LISTING_INTERVAL_MS,
             index_percent: Some(STORY_INDEX_PERCENT),
             host_pattern: Some(story::HOST_PATTERN.to_owned()),
             ..request(story::CORPUS, self.story.dir())?
         };
+        fleet.datasets.push(bad_hashes::NAME.to_owned());
         self.cluster.put_corpus(fleet).await?;
         Ok(())
     }

@@ -3,6 +3,7 @@
 mod findings;
 mod hunt;
 mod new_files;
+mod new_hashes;
 mod new_rule;
 mod report;
 mod sweep;
@@ -18,18 +19,19 @@ use tokio::time::Instant;
 use super::{
     alerts::Webhook,
     corpus_dirs::{CorpusDir, DirSelection},
+    datasets::Dataset,
     feed::FeedServer,
     inbox,
     inputs::Examples,
     memory::MemoryTracker,
-    package_dataset::Dataset,
+    package_dataset::PackageDataset,
     progress::follow,
     scope,
     story::Story,
 };
 use crate::up::{ChosenPorts, cluster::LocalCluster, web::LocalWeb};
 
-const STEPS: usize = 6;
+const STEPS: usize = 7;
 /// Interval between requests for a state that cannot be watched.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -49,14 +51,21 @@ pub(super) struct Demo<'a> {
     pub(super) started: Instant,
 }
 
+/// The datasets that the cluster serves.
+struct Datasets {
+    bad_hashes: Dataset,
+    /// `None` if this machine has no package data.
+    packages: Option<PackageDataset>,
+}
+
 impl Demo<'_> {
     pub(super) async fn run(&mut self, local: &mut LocalCluster, web: &LocalWeb) -> Result<()> {
         let dirs = self.prepare_files(&local.config().layout).await?;
-        let dataset = Box::pin(self.start_cluster(local, &dirs)).await?;
+        let datasets = Box::pin(self.start_cluster(local, &dirs)).await?;
         let memory = self.memory;
         let local = &*local;
         tokio::select! {
-            result = Box::pin(self.run_hunts(local, web, &dirs, dataset.as_ref())) => result,
+            result = Box::pin(self.run_hunts(local, web, &dirs, &datasets)) => result,
             () = memory.watch(local) => bail!("memory sampling stopped unexpectedly"),
             error = local.failed() => Err(error),
         }
@@ -67,17 +76,19 @@ impl Demo<'_> {
         local: &LocalCluster,
         web: &LocalWeb,
         dirs: &[CorpusDir],
-        dataset: Option<&Dataset>,
+        datasets: &Datasets,
     ) -> Result<()> {
+        let packages = datasets.packages.as_ref();
         let layout = &local.config().layout;
         let link = web.access(layout).map(|access| access.login_link);
-        let noise = Box::pin(self.first_hunt(layout, dirs, dataset.is_some(), link)).await?;
-        Box::pin(self.show_findings(noise, dataset)).await?;
+        let noise = Box::pin(self.first_hunt(layout, dirs, packages.is_some(), link)).await?;
+        Box::pin(self.show_findings(noise, packages)).await?;
         let report = Box::pin(self.check_report(layout.root())).await?;
         let before_alerts = inbox::all_findings(self.cluster).await?;
         self.webhook.connect(self.cluster).await?;
         Box::pin(self.new_rule(&before_alerts)).await?;
-        let dataset_version = Box::pin(self.sweep_with_failover(local, dirs, dataset)).await?;
+        Box::pin(self.new_hashes(&datasets.bad_hashes)).await?;
+        let dataset_version = Box::pin(self.sweep_with_failover(local, dirs, packages)).await?;
         Box::pin(self.new_files(&before_alerts, &report, dataset_version)).await?;
         Box::pin(self.print_summary()).await
     }

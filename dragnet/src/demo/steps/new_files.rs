@@ -1,4 +1,4 @@
-//! Step 6: the intruder returns. The running hunts scan the new files, and their findings cause alerts.
+//! Step 7: the intruder returns. The running hunts scan the new files, and their findings cause alerts.
 
 use ::dataset::VersionId;
 use anyhow::{Result, ensure};
@@ -20,7 +20,7 @@ impl Demo<'_> {
         report: &Name,
         dataset_version: Option<VersionId>,
     ) -> Result<()> {
-        self.heading(6, "New files: the intruder returns, and a webhook receives the findings")?;
+        self.heading(7, "New files: the intruder returns, and a webhook receives the findings")?;
         let before = inbox::all_findings(self.cluster).await?;
         let is_of_story = |hunt: &v1::Hunt| has_name(hunt.corpus.as_ref(), story::CORPUS);
         let hunts = self.cluster.hunts(false).await?;

@@ -1,4 +1,4 @@
-//! Step 5: kills the leader and replaces the dataset while a query searches every file.
+//! Step 6: kills the leader and replaces the dataset of packages while a query searches every file.
 //!
 //! The matches of a query stay out of the inbox, and send no alerts.
 
@@ -22,8 +22,9 @@ use super::{Demo, POLL_INTERVAL};
 use crate::{
     demo::{
         corpus_dirs::{Amount, CorpusDir},
+        datasets::{self, Lookups},
         failover, inbox,
-        package_dataset::{self, Dataset, Lookups},
+        package_dataset::{self, PackageDataset},
         progress::during,
         story, survey,
     },
@@ -45,18 +46,18 @@ impl Demo<'_> {
         &mut self,
         local: &LocalCluster,
         dirs: &[CorpusDir],
-        dataset: Option<&Dataset>,
+        packages: Option<&PackageDataset>,
     ) -> Result<Option<VersionId>> {
-        let also = if dataset.is_some() { " and replace the dataset" } else { "" };
-        self.heading(5, &format!("Failover: kill the leader{also} while a query searches every file"))?;
+        let also = if packages.is_some() { " and replace a dataset" } else { "" };
+        self.heading(6, &format!("Failover: kill the leader{also} while a query searches every file"))?;
         let mut switch = None;
-        if let Some(dataset) = dataset {
-            let version = during(self.out, &"building the dataset", Box::pin(dataset.build(true, false))).await?;
-            switch = Some((dataset, version, package_dataset::lookups(&local.config().kv).await?));
+        if let Some(packages) = packages {
+            let version = during(self.out, &"building the dataset", Box::pin(packages.build(2))).await?;
+            switch = Some((&packages.dataset, version, datasets::lookups(&local.config().kv).await?));
         }
 
         let started = Instant::now();
-        let name = self.start_query(local, dirs, dataset.is_some()).await?;
+        let name = self.start_query(local, dirs, packages.is_some()).await?;
         if let Some((dataset, version, _)) = switch {
             dataset.announce(version).await?;
         }
@@ -64,7 +65,7 @@ impl Demo<'_> {
         self.print_notices()?;
         self.finish_query(&name, started).await?;
         if let Some((_, version, before)) = switch {
-            self.wait_until_served(local, version).await?;
+            self.wait_until_served(local, package_dataset::NAME, version).await?;
             self.check_lookups(local, before).await?;
             self.show_unpackaged(&name).await?;
         }
@@ -129,14 +130,14 @@ impl Demo<'_> {
 
     /// Checks that no dataset lookup failed before or after the switch to the new dataset version.
     async fn check_lookups(&mut self, local: &LocalCluster, before: Lookups) -> Result<()> {
-        let Lookups { lookups, hits, unavailable } = package_dataset::lookups(&local.config().kv).await?;
+        let Lookups { lookups, hits, unavailable } = datasets::lookups(&local.config().kv).await?;
         let since = lookups - before.lookups;
         if unavailable > 0 || hits == 0 || since == 0 {
             bail!(
                 "unexpected lookup counts: {lookups} in total, {hits} hits, {unavailable} failed, {since} in the query"
             );
         }
-        self.print(format!("the dataset switched to version 2, and none of {} lookups failed", count(since)))
+        self.print(format!("the packages switched to version 2, and none of {} lookups failed", count(since)))
     }
 
     /// Counts the unpackaged programs that the query found. Fails if they omit the implant, or include a file from a

@@ -1,8 +1,9 @@
 //! The demo's fictional intrusion: the files of a few hosts, a threat report, and the rules of a feed.
 //!
 //! An e-mail drops an implant on a workstation, which collects a deployment key. Web shells then appear on 2 web
-//! servers. A later rule shows that the intruder was on a staging server a month before the e-mail. One variant of the
-//! web shell matches no rule, and is left for the user to find as a similar file.
+//! servers. A later rule shows that the intruder was on a staging server a month before the e-mail, and a later list of
+//! hashes finds the script that took the key. One variant of the web shell matches no rule, and is left for the user to
+//! find as a similar file.
 
 mod attachment;
 mod files;
@@ -30,6 +31,10 @@ pub(super) const STOLEN_KEY: &str = "ws-014/ProgramData/SyncHelper/outbox/shop-d
 pub(super) const EXAMPLE_PASSWORD: &str = "db-01/opt/backup/README";
 /// The file that only the feed's update matches.
 pub(super) const OLD_WEB_SHELL: &str = "staging-01/var/www/shop/lib/class-cache.php";
+/// The file that only the second version of the list of bad hashes has. No rule matches it.
+pub(super) const KEY_COLLECTOR: &str = "ws-014/ProgramData/SyncHelper/collect.cmd";
+/// The file that the first version of that list has by mistake.
+pub(super) const SUPPORT_TOOL: &str = "ws-022/Users/support/Tools/remote-help.cmd";
 /// The address from which the intruder uses the web shell.
 pub(super) const INTRUDER_ADDRESS: &str = "203.0.113.47";
 
@@ -87,8 +92,9 @@ impl Story {
         Ok(files.len() as u64)
     }
 
-    pub(super) fn web_shell_sha256(&self) -> Result<Digest> {
-        let file = self.existing.iter().find(|file| file.path == WEB_SHELL).context("the web shell is missing")?;
+    /// Returns the hash of a host's file that exists before the first scan.
+    pub(super) fn sha256(&self, path: &str) -> Result<Digest> {
+        let file = self.existing.iter().find(|file| file.path == path).with_context(|| format!("{path} is missing"))?;
         Ok(Digest::of(file.content.as_bytes()))
     }
 
@@ -105,7 +111,7 @@ impl Story {
     pub(super) fn advisory(&self) -> Result<String> {
         Ok(text!("advisory.txt")
             .replace("{{dropper_sha256}}", &Digest::of(attachment::dropper().as_bytes()).to_string())
-            .replace("{{web_shell_sha256}}", &self.web_shell_sha256()?.to_string())
+            .replace("{{web_shell_sha256}}", &self.sha256(WEB_SHELL)?.to_string())
             .replace("{{unseen_sha256}}", &Digest::of(b"a file that no host has").to_string()))
     }
 }

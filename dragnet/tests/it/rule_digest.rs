@@ -30,8 +30,10 @@ fn rule_files() -> [(&'static str, String); 3] {
 
 #[test]
 fn push_feed_and_web_editor_store_the_same_digest() {
-    let (web, server) = (Web::start(), Server::start());
-    let (cluster, admin) = (&web.cluster, web.admin());
+    let web = Web::start();
+    let server = Server::start();
+    let cluster = &web.cluster;
+    let admin = web.admin();
     let files = rule_files();
 
     cluster.ok(&["rules", "push", package_path(RULES).to_str().unwrap(), "--skip-invalid"]);

@@ -14,10 +14,11 @@
 //! Every fourth seed adds a corpus from the `incremental` module. That corpus needs the newest log format from the
 //! start. The `cells` module builds a site from two simulated clusters. The `progress` module checks that scanning
 //! continues while a fault lasts, and `hangs` does so for hung storage, hung workers and very long jobs. Half of the runs
-//! with that corpus or with cells also have `verdicts`.
+//! with that corpus or with cells also have `verdicts`. Every eighth seed has `datasets`.
 
 mod cells;
 mod cluster;
+mod datasets;
 mod disk;
 mod hangs;
 mod identities;

@@ -6,7 +6,7 @@ use protocol::v1::{self, grant::Job, worker_message::Message};
 use types::Digest;
 
 use super::{
-    identities,
+    datasets, identities,
     worker::{JobContext, Workload},
     world::Shared,
 };
@@ -40,7 +40,7 @@ impl Workload for Shared {
             containers: is_new,
             large_files: is_new,
             conventions: is_new,
-            dataset_values: false,
+            dataset_values: self.has_datasets && worker != OLD_WORKER,
         }
     }
 }
@@ -86,6 +86,9 @@ impl Shared {
         });
         let mut results: Vec<_> = results.collect();
         self.mounts().scan(context.worker, &scan, &mut results);
+        if context.capabilities.dataset_values {
+            datasets::report(&scan, &mut results, context.rng);
+        }
         Message::Settle(v1::Settle {
             request: context.next_request(),
             lease: Some(context.lease.into()),

@@ -12,6 +12,7 @@ use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Lock as _, Name, Rul
 
 use super::{
     cluster::{Cluster, Host},
+    datasets,
     disk::Flaw,
     incremental::{self, Bucket},
     lost_objects, maintenance,
@@ -38,6 +39,8 @@ pub(super) struct Shared {
     mounts: Mutex<Mounts>,
     /// The files of the corpus that [`incremental`] simulates. `None` if this run does not include that corpus.
     pub(super) bucket: Option<Arc<Bucket>>,
+    /// Whether the plain corpora get [`datasets`].
+    pub(super) has_datasets: bool,
 }
 
 impl Shared {
@@ -69,6 +72,7 @@ impl World {
             storage: lost_objects::Storage::default(),
             mounts: Mutex::new(Mounts::new(Rng::new(!seed))),
             bucket: incremental::is_enabled(seed).then(Arc::default),
+            has_datasets: datasets::is_enabled(seed),
         };
         let gated = shared.bucket.clone().filter(|_| incremental::is_gated(seed));
         let gated = gated.map(|bucket| GatedCorpus::new(incremental::corpus_key(), bucket));
@@ -91,6 +95,9 @@ impl World {
         if let Some(bucket) = self.shared.bucket.clone() {
             let is_gated = self.gated.is_some();
             spawn_for(CLIENT, incremental::run(Arc::clone(&self.cluster), bucket, is_gated, self.rng.fork(), end));
+        }
+        if self.shared.has_datasets {
+            spawn_for(CLIENT, datasets::run(Arc::clone(&self.cluster), self.rng.fork(), end));
         }
         if let Some(gated) = self.gated.clone() {
             spawn_for(CLIENT, gated.run(Arc::clone(&self.cluster), self.rng.fork()));
@@ -273,6 +280,7 @@ impl World {
                     priority: priority[usize::try_from(self.rng.below(4)).unwrap()],
                     engine: types::Engine::Libyara,
                     conventions: types::Conventions::Dragnet,
+                    uses_known_bad: false,
                     by: None,
                 }
             }

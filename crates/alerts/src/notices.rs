@@ -89,7 +89,9 @@ pub(crate) fn activity(state: &State, tenant: &Tenant, ruleset: &Name, corpus: O
         let id = state.ruleset_id(&RulesetKey { tenant: tenant.clone(), name: ruleset.clone() })?;
         let (coverage, corpus) = (state.coverage(corpus, id)?, state.corpus(corpus)?);
         let ruleset = state.ruleset(id).filter(|ruleset| state.hunts_in(ruleset, corpus))?;
-        coverage.hunt(ruleset.current().number).map(Activity::of)
+        let hunt = coverage.hunt(ruleset.current().number)?;
+        // Checks for a dataset's version can start findings, although no file is pending.
+        Some(if coverage.unchecked().is_empty() { Activity::of(hunt) } else { Activity::Running })
     };
     let found = match corpus {
         Some(name) => state.corpus_id(&CorpusKey { tenant: tenant.clone(), name: name.clone() }).and_then(of),

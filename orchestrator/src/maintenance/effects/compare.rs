@@ -77,7 +77,7 @@ pub(super) async fn compare(store: &Store, context: Context) -> Result<Compariso
             None => comparison.has_lost_object = true,
         }
     }
-    if matches!(comparison.replacement.cause, ReplacementCause::Scan { .. }) {
+    if matches!(comparison.replacement.cause, ReplacementCause::Scan { .. } | ReplacementCause::Check) {
         let sort = move || {
             let new = later.files.iter().filter(|(id, _)| !kept.contains(*id));
             let mut new: Vec<_> = new.map(|(id, file)| (*file, *id)).collect();
@@ -151,6 +151,7 @@ impl Context {
             }
             ReplacementCause::Scan { is_new_version, .. } => is_new_version,
             ReplacementCause::Touch { .. } => false,
+            ReplacementCause::Check => return EventReason::NoLongerMatches,
             ReplacementCause::Expiry { .. } => return EventReason::FileExpired,
             ReplacementCause::CorpusRemoved => return EventReason::CorpusRemoved,
             ReplacementCause::HuntDeleted => return EventReason::HuntDeleted,

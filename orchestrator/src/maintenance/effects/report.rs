@@ -64,6 +64,7 @@ impl Batch {
         let (counts_gains, is_new_version) = match replacement.cause {
             ReplacementCause::Scan { counts_gains, is_new_version, .. } => (counts_gains, is_new_version),
             ReplacementCause::Touch { .. }
+            | ReplacementCause::Check
             | ReplacementCause::Expiry { .. }
             | ReplacementCause::CorpusRemoved
             | ReplacementCause::HuntDeleted

@@ -231,6 +231,7 @@ async fn new_bad_set_downloads_only_the_listed_objects() {
     hunt.check().await;
     assert_eq!(hunt.done.bucket_requests, 0);
     kv.set(b"22", "");
+    hunt.job.corpus.as_mut().unwrap().is_gated = true;
     hunt.check().await;
     assert_eq!((hunt.done.bucket_requests, hunt.done.bucket_bytes), (1, 2));
     hunt.assert_found(&["two listed", "zip/abc listed"]).await;
@@ -432,6 +433,47 @@ async fn value_that_is_too_large_does_not_keep_the_segment_unchecked() {
         assert_eq!(hunt.check().await, [changed, 0, 0]);
         assert!(hunt.is_checked());
         assert_eq!(hunt.done.excepted[0].exception(), FileException::Unreadable);
+    }
+}
+
+#[tokio::test]
+async fn rulesets_of_a_job_share_the_lookups_but_not_the_changed_files() {
+    let kv = Kv::start().await;
+    let (fixture, segment) = with_files(&kv.flag()).await;
+    let good = Hunt::scanned(&fixture, &segment, None, "rule good { condition: known_good }").await;
+    let common = Hunt::scanned(&fixture, &segment, None, "rule common { condition: prevalence > 5 }").await;
+    kv.set(b"1", r#"{"known_good":true}"#);
+    kv.set(b"22", r#"{"prevalence":6}"#);
+    kv.wait_for_probe(&fixture).await;
+
+    let values = Some(v1::ValuesRequest { prior: PriorValues::Recorded.into(), object: None, is_check: true });
+    let check = |ruleset_id, hunt: &Hunt<'_>| {
+        let ruleset = Some((&ruleset_key(ruleset_id)).into());
+        v1::ScanTarget { ruleset_id, ruleset, values, ..hunt.next_target(&hunt.rules) }
+    };
+    let targets = vec![check(1, &good), check(2, &common)];
+    let (_, results) = run(&fixture, v1::ScanJob { targets, ..good.job.clone() }).await;
+    assert_eq!([1, 2].map(|id| (results.done(id).findings, results.done(id).scanned_bytes)), [(1, 1), (1, 2)]);
+    assert_eq!(kv.lookups(), 2 + 4 * 3, "2 hits, and 3 spellings of the other files and members");
+}
+
+#[tokio::test]
+async fn check_neither_retries_nor_forgets_a_failed_rule() {
+    let kv = Kv::start().await;
+    let fixture = Fixture::new(&["--kv", &kv.flag(), "--file-timeout", "1s"]).await;
+    fixture.write("slow", "1");
+    fixture.write("two", "22");
+    let segment = fixture.segment(0).await;
+    let slow = "rule slow { condition: filesize == 1 and for all i in (1..1000000000000) : (i != 0) }";
+    let mut hunt = Hunt::scanned(&fixture, &segment, Some(DatasetRole::Bad), &format!("{slow} {LISTED}")).await;
+    let before = hunt.done.clone();
+    assert!(before.gaps.is_some() && before.findings == 0, "{before:?}");
+
+    kv.set(b"22", "");
+    for (counts, bytes) in [([1, 1, 0], 2), ([0, 0, 0], 0)] {
+        assert_eq!(hunt.check().await, counts);
+        assert_eq!(hunt.done.scanned_bytes, bytes);
+        assert_eq!((&hunt.done.gaps, &hunt.done.excepted), (&before.gaps, &before.excepted));
     }
 }
 

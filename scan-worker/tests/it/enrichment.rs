@@ -68,7 +68,7 @@ impl Kv {
     }
 
     /// Returns the number of keys that were looked up.
-    fn lookups(&self) -> u64 {
+    pub(crate) fn lookups(&self) -> u64 {
         let stats = self.command(&["INFO", "stats"]);
         let count = |name: &str| -> u64 {
             stats.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.trim().parse().ok()).unwrap()

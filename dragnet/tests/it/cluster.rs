@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
+    env, fs,
     ops::Deref,
     path::{Path, PathBuf},
     process::{Command, ExitStatus, Output},
@@ -21,6 +21,9 @@ use crate::runner::Cli;
 pub(crate) const ALL_PORTS: u16 = 60;
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_dragnet");
+
+/// Environment variable with the path of an earlier release's `dragnet`.
+const PREVIOUS_RELEASE_ENV: &str = "DRAGNET_FORMER_PROGRAM";
 
 pub(crate) struct Cluster {
     up: Option<Process>,
@@ -172,6 +175,11 @@ impl Cluster {
     pub(crate) fn kill_up(&mut self) {
         self.up.as_mut().unwrap().kill();
     }
+}
+
+/// Returns the `dragnet` of the release from which a test upgrades.
+pub(crate) fn previous_program() -> String {
+    env::var(PREVIOUS_RELEASE_ENV).unwrap_or_else(|_| panic!("{PREVIOUS_RELEASE_ENV} is not set"))
 }
 
 /// Returns the addresses of 3 orchestrators on consecutive ports, separated by commas.

@@ -128,8 +128,7 @@ fn false_positive_clears_no_other_member_and_a_verdict_names_its_gaps() {
 }
 
 #[test]
-fn verdict_names_a_changed_dataset_until_the_rescan() {
-    const RESCAN: &str = "hunt rescan gate --corpus files";
+fn verdict_follows_a_dataset_and_says_while_it_is_unchecked() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::of(enrichment::up(&dir, &[("needle tool 0", json!({"known_good": true}))], 1));
     fixture.ok("corpus set files --dataset packages --gating-ruleset gate --gating-ruleset plain");
@@ -143,17 +142,17 @@ fn verdict_names_a_changed_dataset_until_the_rescan() {
         json!([answer["verdict"], answer["reasons"]])
     };
 
+    // The pause delays the check.
+    fixture.ok("rules pause gate");
     enrichment::build_named(dir.path(), "packages", &[("other", json!({"known_good": true}))], 1);
-    let reason = format!(
-        "ruleset gate may have used an earlier version of dataset packages; renew the verdict with `dragnet {RESCAN}`"
-    );
-    eventually("the verdict names the dataset", || answer() == json!(["clean", [reason]]));
-    // The reason may stem from the leader's first record of the dataset, so one rescan may be too early.
-    eventually("a rescan renews the verdict", || {
-        fixture.ok(RESCAN);
-        fixture.wait_scanned(1);
-        answer() == json!(["matched", ["rule needle of ruleset gate matched"]])
+    let reason = "ruleset gate has yet to check the file against the current datasets";
+    let unchecked = eventually("the verdict names the ruleset", || {
+        let answer = answer();
+        if answer[1].to_string().contains(reason) { Ok(answer) } else { Err(answer) }
     });
+    assert_eq!(unchecked[0], "clean", "{unchecked}");
+    fixture.ok("rules resume gate");
+    eventually("the verdict is renewed", || answer() == json!(["matched", ["rule needle of ruleset gate matched"]]));
 }
 
 #[test]

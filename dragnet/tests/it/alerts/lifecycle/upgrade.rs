@@ -2,20 +2,13 @@
 //!
 //! Release 0.5 has no life cycle, so an upgrade from it starts without endings or chains. Later releases have both.
 
-use std::{env, process::Command};
+use std::process::Command;
 
 use serde_json::{Value, json};
 use testkit::free_ports;
 
 use super::{Fixture, expect_alerts, file_name, hunt, text};
-use crate::cluster::Cluster;
-
-/// Environment variable with the path of the earlier release's `dragnet`.
-const PREVIOUS_RELEASE_ENV: &str = "DRAGNET_FORMER_PROGRAM";
-
-fn previous_program() -> String {
-    env::var(PREVIOUS_RELEASE_ENV).unwrap_or_else(|_| panic!("{PREVIOUS_RELEASE_ENV} is not set"))
-}
+use crate::cluster::{Cluster, previous_program};
 
 #[test]
 #[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]

@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use types::{Name, SegmentOrdinal, Timestamp};
 
-use super::{Gate, Verdicts};
+use super::Gate;
 use crate::compaction::Layout;
 
 /// The last change of a dataset that a gated corpus uses.
@@ -36,17 +36,10 @@ impl DatasetRecord {
     }
 }
 
-impl Verdicts {
-    /// Returns the last recorded version of a dataset.
-    pub fn dataset_version(&self, name: &Name) -> Option<&str> {
-        self.datasets.get(name).map(|record| record.version.as_str())
-    }
-}
-
 impl Gate {
     /// Returns the record of a dataset's new `version`, or `None` if it is not new or the corpus lacks the dataset.
     pub(crate) fn dataset_change(&self, name: &Name, version: &str, now: Timestamp) -> Option<DatasetRecord> {
-        let recorded = self.corpus.verdicts.dataset_version(name);
+        let recorded = self.corpus.verdicts.datasets.get(name).map(|record| record.version.as_str());
         if recorded == Some(version) || !self.corpus.spec.datasets.contains(name) {
             return None;
         }

@@ -255,6 +255,17 @@ fn unaffected_segments_get_no_new_mark_and_keep_an_old_one() {
 }
 
 #[test]
+fn unchecked_files_are_counted_across_blocks_of_segments() {
+    let mut scenario = Scenario::with_recorded_values(0);
+    for _ in 0..2 {
+        scenario.list(CORPUS, &[2; 2_100]);
+    }
+    scenario.check_all();
+    scenario.record_version("known", "2", &[0, 4_100]);
+    assert_eq!(scenario.coverage(CORPUS, RULES).unchecked_files(scenario.state.corpus(CORPUS).unwrap()), 2 * 4_198);
+}
+
+#[test]
 fn paused_hunt_and_earlier_ruleset_version_are_marked_too() {
     let mut scenario = Scenario::with_recorded_values(2);
     scenario.push("rules", &["a", "b"]);

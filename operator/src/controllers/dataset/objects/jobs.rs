@@ -76,6 +76,8 @@ pub(crate) fn finish_job(
 ) -> Job {
     let (mut container, volumes) = builder(settings, dataset, source, status);
     container.args.get_or_insert_default().push("--finish".to_owned());
+    // The rollout checks for lost keys, with `rollout.maxKeyLossPercent`.
+    container.env.get_or_insert_default().push(pods::variable("DRAGNET_BUILD_ALLOW_KEY_LOSS", "true"));
     if let Some(keep) = dataset.spec.build.as_ref().and_then(|build| build.keep) {
         // Protect the versions in the spec and status from pruning. Servers may still download them, even if the
         // announcement no longer lists them.

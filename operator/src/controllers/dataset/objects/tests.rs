@@ -149,6 +149,7 @@ fn pruning_spares_versions_in_use() {
         let finish = finish_job(&settings(), dataset, &source, &build()).spec.unwrap().template.spec.unwrap();
         let variables = finish.containers[0].env.clone().unwrap().into_iter();
         let ours = variables.filter(|variable| variable.name.starts_with("DRAGNET_BUILD_"));
+        let ours = ours.filter(|variable| variable.name != "DRAGNET_BUILD_ALLOW_KEY_LOSS");
         ours.map(|variable| variable.value.unwrap()).collect::<Vec<_>>()
     };
     assert_eq!(build_variables(&dataset), [""; 0], "pruning is off by default");

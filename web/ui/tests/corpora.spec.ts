@@ -1,6 +1,6 @@
 import { join } from "node:path";
 
-import { CONTENT, series, writeFiles } from "./support/samples";
+import { CONTENT, IMPLANT, series, writeFiles } from "./support/samples";
 import { checkNarrow, expect, newTenant, test } from "./support/test";
 
 test("a corpus's page leads to its hunts, findings and hosts", async ({
@@ -49,6 +49,31 @@ test("a corpus's page leads to its hunts, findings and hosts", async ({
   await expect(main.getByRole("table", { name: "Corpora" }).getByRole("rowheader")).toHaveText(["mail"]);
   await page.goto("/corpora/fleet");
   await expect(page.getByText("This corpus does not exist")).toBeVisible();
+});
+
+test("declares a dataset good or bad, and shows its version", async ({ page, cluster, signIn, checkAccessibility }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "files", { listed: IMPLANT, other: "other" }, "--dataset", "inventory:good");
+  await signIn({ role: "curator", tenant, path: "/corpora/files" });
+  const datasets = page.getByRole("region", { name: "Datasets" });
+  await expect(datasets.getByRole("row", { name: "inventory" })).toContainText(/Known good000001-.*Now/);
+
+  await page.getByRole("button", { name: "Settings" }).click();
+  const dialog = page.getByRole("dialog");
+  await expect(dialog.getByLabel("Datasets")).toHaveValue("inventory:good");
+  await dialog.getByLabel("Datasets").fill("inventory:evil");
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(dialog.getByRole("alert")).toContainText("write inventory:good, inventory:bad or only inventory");
+  await dialog.getByLabel("Datasets").fill("inventory:bad");
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(page.getByText("dataset inventory is no longer declared good")).toBeVisible();
+  await expect(datasets).toContainText(/Known bad.*Last change/);
+
+  cluster.waitForHunts(tenant);
+  const hunt = page.getByRole("table", { name: "Hunts" }).getByRole("row", { name: "known-bad" });
+  await expect(hunt).toContainText(/Caught up.*100%21/);
+  await checkAccessibility();
+  await checkNarrow(page);
 });
 
 test("changes a corpus's limits and filters, and keeps its other settings", async ({ page, cluster, signIn }) => {

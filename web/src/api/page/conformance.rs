@@ -47,6 +47,7 @@ const PREVIEWS: &[(&str, &str)] = &[
     ("SkippedEvidence", "it has the largest examples; `list_hunt_files` has every file that was not scanned"),
     ("TimeHistogram", "its buckets widen to cover all findings"),
     ("Unrouted", "it names examples in a warning"),
+    ("UnsetVariable", "it names examples in a warning"),
     // End of the previews.
 ];
 

@@ -2669,7 +2669,7 @@ export interface components {
         };
         /** @description One problem that needs attention. */
         AttentionItem: {
-            /** @description The corpus of stalled work, of a gate, of a missing dataset, of a failed listing, of held rules or of unscanned files. */
+            /** @description The corpus of stalled work, of a gate, of a dataset, of a failed listing, of held rules or of unscanned files. */
             corpus: string | null;
             /**
              * Format: int64
@@ -2691,7 +2691,7 @@ export interface components {
          * @description The kind of a problem, most urgent first.
          * @enum {string}
          */
-        AttentionKind: "held_tenant" | "expiring_certificate" | "failing_job" | "stalled_work" | "short_lived_workers" | "gate_holding" | "missing_dataset" | "failing_destination" | "lost_findings" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "destination_warning" | "unscanned_files";
+        AttentionKind: "held_tenant" | "expiring_certificate" | "failing_job" | "stalled_work" | "short_lived_workers" | "gate_holding" | "missing_dataset" | "dataset_key_loss" | "failing_destination" | "lost_findings" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "destination_warning" | "unscanned_files";
         /** @description A change, a read of findings or files, a refused call, or a gap in the log. */
         AuditRecord: {
             /** @description The gRPC call, such as `Scan/PutCorpus`, or `Audit/Gap`. */
@@ -2787,6 +2787,11 @@ export interface components {
             /** @description Number of rules that already had the setting. */
             unchanged: number;
         };
+        /**
+         * @description A reason why files are not being checked against the current datasets.
+         * @enum {string}
+         */
+        CheckDelay: "unavailable" | "switching" | "key_loss" | "older_workers";
         CheckRules: {
             conventions?: components["schemas"]["Conventions"] | null;
             engine?: components["schemas"]["Engine"] | null;
@@ -2998,6 +3003,7 @@ export interface components {
              * @description The total size of all files that were ever listed.
              */
             bytes: number;
+            dataset_status: components["schemas"]["DatasetStatus"];
             discovery: components["schemas"]["CorpusDiscovery"];
             events: components["schemas"]["CorpusEvents"];
             /**
@@ -3042,8 +3048,8 @@ export interface components {
             segments: number;
             skipped: components["schemas"]["SkippedEntries"];
             /**
-             * @description Omitted settings that were reset, defaults that the cluster could not apply, and gating rulesets that do not
-             *     exist. Present only in the response to a change, if there are any.
+             * @description Omitted settings that were reset, defaults that the cluster could not apply, removed good sets, and gating
+             *     rulesets that do not exist. Present only in the response to a change, if there are any.
              */
             warnings?: string[];
         };
@@ -3142,6 +3148,10 @@ export interface components {
             all_hashes: boolean;
             /** @description Whether small segments are merged in the background. */
             compaction: boolean;
+            /** @description The role of each of `datasets` that has one. */
+            dataset_roles: {
+                [key: string]: components["schemas"]["DatasetRole"];
+            };
             datasets: string[];
             exclude: string[];
             /** @description The rulesets that give each file a verdict. */
@@ -3191,6 +3201,90 @@ export interface components {
             /** @description The value for `Authorization: Bearer`. It cannot be retrieved again. */
             secret: string;
             token: components["schemas"]["Token"];
+        };
+        /** @description A change of a corpus's dataset values, with its effects on all hunts. */
+        DatasetChange: {
+            /** Format: date-time */
+            changed_at: string;
+            /**
+             * Format: int64
+             * @description The number of files that were rescanned, counted once for each ruleset.
+             */
+            changed_files: number;
+            /** Format: int64 */
+            ended_findings: number;
+            /** @description Whether files remain to be checked, so that the counts may grow. */
+            running: boolean;
+            /** Format: int64 */
+            started_findings: number;
+            /** @description Describes the change and its effects. It may contain untrusted text. */
+            summary: string;
+            /** @description Empty if the corpus's datasets or their roles were changed, or a check was requested. */
+            versions: components["schemas"]["DatasetVersionChange"][];
+        };
+        /** @description The results of a hunt that may rest on earlier dataset values. */
+        DatasetCheck: {
+            delay: components["schemas"]["CheckDelay"] | null;
+            /** @description The datasets that cause the delay. */
+            delaying_datasets: string[];
+            /** @description Whether some results come from a release that recorded no dataset values. Only a full rescan renews them. */
+            has_assumed_values: boolean;
+            /**
+             * Format: int64
+             * @description The number of files that have not been checked against the current datasets. They keep their earlier outcomes,
+             *     or count as pending. The hunt is not caught up while there are any.
+             */
+            unchecked_files: number;
+        };
+        /** @description One dataset of a corpus. */
+        DatasetInUse: {
+            /**
+             * Format: date-time
+             * @description The time since which hunts follow that version.
+             */
+            in_use_since: string | null;
+            key_loss: components["schemas"]["DatasetKeyLoss"] | null;
+            /**
+             * Format: date-time
+             * @description The time at which a worker last reported a version to the current leader.
+             */
+            last_seen_at: string | null;
+            name: string;
+            role: components["schemas"]["DatasetRole"] | null;
+            /** @description The versions that the connected workers see. Empty if none reports any. */
+            served_versions: string[];
+            /** @description Whether the servers report no versions, so that changes go unnoticed. */
+            unversioned: boolean;
+            /** @description The version that hunts follow. Null until all workers have seen the same one. */
+            version: string | null;
+            /** @description Describes a key loss or unversioned servers, with the remedy. It may contain untrusted text. */
+            warning: string | null;
+        };
+        /** @description The sizes of a dataset that has lost over half of its keys. */
+        DatasetKeyLoss: {
+            /** Format: int64 */
+            keys: number;
+            /** Format: int64 */
+            previous_keys: number;
+        };
+        /**
+         * @description The meaning of being listed in a dataset: `good` sets `known_good` for the file, and `bad` sets `known_bad`.
+         * @enum {string}
+         */
+        DatasetRole: "good" | "bad";
+        /** @description The state of a corpus's datasets. */
+        DatasetStatus: {
+            /** @description In the corpus's order. Empty if the leader runs release 0.7 or earlier. */
+            datasets: components["schemas"]["DatasetInUse"][];
+            last_change: components["schemas"]["DatasetChange"] | null;
+            /** @description The variables that the corpus's rules use, and that none of its datasets sets. */
+            unset_variables: components["schemas"]["UnsetVariable"][];
+        };
+        /** @description The versions of a dataset before and after a change. */
+        DatasetVersionChange: {
+            dataset: string;
+            from: string;
+            to: string;
         };
         /** @description The severity of those rules of a ruleset that state none and have no override. */
         DefaultSeverity: {
@@ -3604,7 +3698,7 @@ export interface components {
         FileDatasets: {
             /** @description The reason why datasets may be left out: it is unknown whether their corpus has the file. Null if none is. */
             error: string | null;
-            /** @description One result for each dataset. The values have at most 1 MiB in total. */
+            /** @description One result for each dataset and role. The values have at most 1 MiB in total. */
             values: components["schemas"]["FindingDatasetValue"][];
         };
         /** @description Properties of a file that a worker has just read. */
@@ -3835,8 +3929,9 @@ export interface components {
         /** @description The result of looking up a file in one dataset. Its text is untrusted and is not escaped. */
         FindingDatasetValue: {
             dataset: string;
-            /** @description The reason why the lookup failed, if the state is `unavailable`. */
+            /** @description The reason why the lookup failed, if the state is `unavailable`, or why `missing` is not conclusive. */
             reason: string | null;
+            role: components["schemas"]["DatasetRole"] | null;
             /** @description `found`, `missing` or `unavailable`. */
             state: string;
             /** @description A short form of the value, such as a package and its version. */
@@ -4682,6 +4777,7 @@ export interface components {
             bytes_per_second: number | null;
             caught_up_at: components["schemas"]["Time"] | null;
             corpus: string;
+            dataset_check: components["schemas"]["DatasetCheck"];
             /** @description The SHA-256 of the ruleset version's sources. */
             digest: string;
             /**
@@ -5273,6 +5369,7 @@ export interface components {
                  * @description The total size of all files that were ever listed.
                  */
                 bytes: number;
+                dataset_status: components["schemas"]["DatasetStatus"];
                 discovery: components["schemas"]["CorpusDiscovery"];
                 events: components["schemas"]["CorpusEvents"];
                 /**
@@ -5317,8 +5414,8 @@ export interface components {
                 segments: number;
                 skipped: components["schemas"]["SkippedEntries"];
                 /**
-                 * @description Omitted settings that were reset, defaults that the cluster could not apply, and gating rulesets that do not
-                 *     exist. Present only in the response to a change, if there are any.
+                 * @description Omitted settings that were reset, defaults that the cluster could not apply, removed good sets, and gating
+                 *     rulesets that do not exist. Present only in the response to a change, if there are any.
                  */
                 warnings?: string[];
             })[];
@@ -5430,6 +5527,7 @@ export interface components {
                 bytes_per_second: number | null;
                 caught_up_at: components["schemas"]["Time"] | null;
                 corpus: string;
+                dataset_check: components["schemas"]["DatasetCheck"];
                 /** @description The SHA-256 of the ruleset version's sources. */
                 digest: string;
                 /**
@@ -5799,7 +5897,14 @@ export interface components {
             compaction?: boolean | null;
             /** @description Fail with status 409 if the corpus exists. */
             create_only?: boolean;
-            /** @description Datasets in which each file's SHA-256 is looked up, highest precedence first. */
+            /**
+             * @description The roles of some of `datasets`, by name. `{}` removes all roles. If omitted, the datasets that remain keep
+             *     theirs. With a bad set, the ruleset `known-bad` hunts in the corpus.
+             */
+            dataset_roles?: {
+                [key: string]: components["schemas"]["DatasetRole"];
+            } | null;
+            /** @description Datasets in which each file is looked up, highest precedence first. A change rescans the files whose values differ. */
             datasets?: string[] | null;
             /**
              * @description Set `max_container_bytes` to 32 GiB if the corpus is new, opens archives and has no gating rulesets. Ignored if
@@ -6341,15 +6446,16 @@ export interface components {
         RescanResponse: {
             /**
              * Format: int64
-             * @description The number of segments that are pending again. It is 0 if there was nothing to rescan.
+             * @description The number of segments that are pending again, or that will be checked against the datasets. It is 0
+             *     if there was nothing to rescan.
              */
             segments: number;
         };
         /**
-         * @description The files to rescan: those that lack a complete result, or all.
+         * @description The files to rescan: those that lack a complete result, all, or those whose dataset values have changed.
          * @enum {string}
          */
-        RescanScope: "exceptions" | "all";
+        RescanScope: "exceptions" | "all" | "datasets";
         /** @description The effect of restoring a user. */
         RestoredUser: {
             /** @description The cells that did not respond. They apply the change when they are reachable again. */
@@ -6624,6 +6730,8 @@ export interface components {
             rules: components["schemas"]["RuleTestRule"][];
             /** @description Up to 200 sampled files that have no result, or only a partial one. */
             unscanned: components["schemas"]["RuleTestUnscanned"][];
+            /** @description The tested corpora in which a variable of the rules had its default value, sorted by name. */
+            unset_variables: components["schemas"]["RuleTestUnset"][];
         };
         RuleTestEstimate: {
             /**
@@ -6782,6 +6890,12 @@ export interface components {
             outcome: string;
             path: string;
             reason: string | null;
+        };
+        /** @description The variables that the rules use and that no dataset of a corpus sets. */
+        RuleTestUnset: {
+            corpus: string;
+            /** @description Names such as `known_good`. */
+            variables: string[];
         };
         Ruleset: {
             conventions: components["schemas"]["Conventions"];
@@ -6943,6 +7057,8 @@ export interface components {
         ScanResult: {
             /** @description The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`. */
             causes: string[];
+            /** @description The datasets in which the file was looked up: those of the corpora in which the rulesets hunt. */
+            datasets: string[];
             /** @description The rules that matched, ordered by ruleset. */
             findings: components["schemas"]["ScanFinding"][];
             /**
@@ -6966,6 +7082,11 @@ export interface components {
              * @description Size in bytes.
              */
             size: number;
+            /**
+             * @description The variables that the rules use and that none of those datasets sets, such as `known_good`. They had their
+             *     default values.
+             */
+            unset_variables: string[];
             verdict: components["schemas"]["ScanVerdict"];
         };
         /** @description A ruleset version that a file was scanned with. */
@@ -7676,6 +7797,14 @@ export interface components {
             partly: boolean;
             path: string;
         };
+        /** @description A variable that has its default for every file of a corpus. */
+        UnsetVariable: {
+            /** @description Up to 10 of the rulesets that use it. */
+            rulesets: string[];
+            variable: string;
+            /** @description Describes the problem, with the remedy. */
+            warning: string;
+        };
         /**
          * @description Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
          *     one, so `[]` clears it.
@@ -7691,7 +7820,14 @@ export interface components {
             archives?: components["schemas"]["CorpusArchives"] | null;
             /** @description Merge small segments in the background. On by default. */
             compaction?: boolean | null;
-            /** @description Datasets in which each file's SHA-256 is looked up, highest precedence first. */
+            /**
+             * @description The roles of some of `datasets`, by name. `{}` removes all roles. If omitted, the datasets that remain keep
+             *     theirs. With a bad set, the ruleset `known-bad` hunts in the corpus.
+             */
+            dataset_roles?: {
+                [key: string]: components["schemas"]["DatasetRole"];
+            } | null;
+            /** @description Datasets in which each file is looked up, highest precedence first. A change rescans the files whose values differ. */
             datasets?: string[] | null;
             events?: components["schemas"]["CorpusEvents"] | null;
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
@@ -15277,7 +15413,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The ruleset is retired, or a member is unreachable or runs an older release */
+            /** @description The ruleset is retired, the corpus has no datasets to check, or a member is unreachable or runs an older release */
             409: {
                 headers: {
                     [name: string]: unknown;

@@ -39,6 +39,7 @@ const KINDS: Record<Item["kind"], { label: string; tone: Tone; page: (item: Item
   short_lived_workers: { label: "Short-lived workers", tone: "danger", page: clusterPage },
   gate_holding: { label: "Held files", tone: "danger", page: pageOfCorpus },
   missing_dataset: { label: "Missing dataset", tone: "danger", page: pageOfCorpus },
+  dataset_key_loss: { label: "Key loss", tone: "danger", page: pageOfCorpus },
   failing_destination: { label: "Failing destination", tone: "danger", page: destinationPage },
   lost_findings: {
     label: "Lost findings",

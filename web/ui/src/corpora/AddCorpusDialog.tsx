@@ -10,6 +10,7 @@ import { NAME_INPUT, suggestName } from "../lib/names";
 import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
 import { Button, Checkbox, Dialog, ErrorNotice, Field, toast } from "../ui";
+import { DatasetsField, parseDatasets } from "./DatasetsField";
 import { GatingRulesetsField } from "./GatingRulesetsField";
 import { ScopeFields, useScope } from "./ScopeFields";
 
@@ -27,6 +28,7 @@ function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const [typedName, setTypedName] = useState<string>();
   const [hostPattern, setHostPattern] = useState("");
   const [gating, setGating] = useState("");
+  const [datasets, setDatasets] = useState("");
   const scope = useScope(words(gating).length > 0);
   const [indexed, setIndexed] = useState(false);
   const [allHashes, setAllHashes] = useState(true);
@@ -40,6 +42,7 @@ function AddCorpusDialog({ onClose }: { onClose: () => void }) {
         default_containers: true,
         host_pattern: optional(hostPattern),
         gating_rulesets: words(gating).length > 0 ? words(gating) : undefined,
+        ...parseDatasets(datasets),
         ...scope.changes,
         index_percent: indexed ? 4 : undefined,
         // Unlike `true`, the default also works while the cluster has members of older releases.
@@ -78,6 +81,7 @@ function AddCorpusDialog({ onClose }: { onClose: () => void }) {
         <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
       </Field>
       <HostPatternField filters={scope.form.values} url={url.trim()} value={hostPattern} onChange={setHostPattern} />
+      <DatasetsField value={datasets} onChange={(event) => setDatasets(event.target.value)} />
       <GatingRulesetsField value={gating} onChange={(event) => setGating(event.target.value)} />
       <Checkbox
         label="Build a content index for faster hunts and searches (4% more storage)"

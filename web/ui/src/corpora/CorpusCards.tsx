@@ -3,6 +3,7 @@
 import { describeSkipped } from "../hunts/outcomes";
 import { formatBytes, formatCount, formatDuration, formatPercent, plural } from "../lib/format";
 import { Card, Facts, Stat, Text, Time } from "../ui";
+import { formatDatasets } from "./DatasetsField";
 import { type Corpus, corpusLocation } from "./queries";
 
 const EVENT_SOURCES = { off: "Off", inotify: "Directory watch (inotify)", sqs: "SQS queue", webhook: "Webhook" };
@@ -92,7 +93,7 @@ export function SettingsCard({ corpus }: { corpus: Corpus }) {
           ["MD5 and SHA-1", corpus.all_hashes ? "For every file" : "For files with findings"],
           ["Read budget", corpus.read_budget ?? "None"],
           ["Gating rulesets", gating_rulesets.join(", ") || "None"],
-          ["Datasets", corpus.datasets.join(", ") || "None"],
+          ["Datasets", formatDatasets(corpus) || "None"],
           ["Small segments", corpus.compaction ? "Merged in the background" : "Not merged"],
         ]}
       />

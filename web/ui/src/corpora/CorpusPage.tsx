@@ -1,4 +1,4 @@
-// One corpus: its problems, its size, its hunts, its discovery and its settings.
+// One corpus: its problems, its size, its hunts, its datasets, its discovery and its settings.
 
 import { useQuery } from "@tanstack/react-query";
 import { Inbox, SearchX, Server, Settings, Trash2 } from "lucide-react";
@@ -16,6 +16,7 @@ import { Button, Card, EmptyState, IconButton, Link, LinkButton, Page, Query } f
 import { CorpusBadge } from "./CorpusBadge";
 import { CorpusStats, DiscoveryCard, SettingsCard } from "./CorpusCards";
 import { CorpusSettingsDialog } from "./CorpusSettingsDialog";
+import { DatasetsCard } from "./DatasetsCard";
 import { type Corpus, corporaQuery } from "./queries";
 import { RemoveCorpusDialog } from "./RemoveCorpusDialog";
 
@@ -36,6 +37,7 @@ export function CorpusPage({ name }: { name: string }) {
               <AttentionCard filter={(problem) => problem.corpus === name} />
               <CorpusStats corpus={corpus} />
               <HuntsCard name={name} />
+              <DatasetsCard corpus={corpus} />
               <div className="columns">
                 <DiscoveryCard corpus={corpus} />
                 <SettingsCard corpus={corpus} />

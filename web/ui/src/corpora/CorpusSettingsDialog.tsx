@@ -1,4 +1,4 @@
-// Changes how a corpus is filtered, gated, indexed, hashed, discovered and compacted.
+// Changes how a corpus is filtered, enriched, gated, indexed, hashed, discovered and compacted.
 
 import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
@@ -9,6 +9,7 @@ import { useForm, words } from "../lib/form";
 import { formatDuration } from "../lib/format";
 import { useTenant } from "../session/tenant";
 import { Button, Checkbox, Dialog, ErrorNotice, Field, toast } from "../ui";
+import { DatasetsField, formatDatasets, parseDatasets } from "./DatasetsField";
 import { GatingRulesetsField } from "./GatingRulesetsField";
 import type { Corpus } from "./queries";
 import { ScopeFields, useScope } from "./ScopeFields";
@@ -28,6 +29,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
     allHashes: corpus.all_hashes,
     readBudget: corpus.read_budget ?? "",
     hostPattern: corpus.host_pattern ?? "",
+    datasets: formatDatasets(corpus),
     gating: corpus.gating_rulesets.join(", "),
   }));
   const { values, set, text, flag } = useForm(() => initial);
@@ -39,6 +41,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
       const events = { source: values.source, queue_url: values.source === "sqs" ? values.queue.trim() : undefined };
       const body = {
         ...scope.changes,
+        ...(changed("datasets") ? parseDatasets(values.datasets) : {}),
         index_percent: changed("index") ? Number(values.index) : undefined,
         events: changed("source") || changed("queue") ? events : undefined,
         adaptive_listing: changed("adaptive") ? values.adaptive : undefined,
@@ -84,6 +87,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
         value={values.hostPattern}
         onChange={(hostPattern) => set({ hostPattern })}
       />
+      <DatasetsField {...text("datasets")} />
       <GatingRulesetsField {...text("gating")} />
       <Field label="Content index" hint="Lets hunts and searches skip most files. Building it reads every file once.">
         <select {...text("index")}>

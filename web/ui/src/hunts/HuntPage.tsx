@@ -110,6 +110,8 @@ function Details({ hunt }: { hunt: Hunt }) {
 
 function Progress({ hunt }: { hunt: Hunt }) {
   const { bytes_per_second: rate, files_per_second: fileRate, seconds_left: eta, waiting_reason: waiting } = hunt;
+  const unchecked = hunt.dataset_check.unchecked_files;
+  const done = `${formatBytes(hunt.done_bytes + hunt.uncommitted_bytes)} of ${formatBytes(hunt.bytes)}`;
   const started = (
     <>
       Started <Time value={hunt.started_at} />
@@ -120,7 +122,7 @@ function Progress({ hunt }: { hunt: Hunt }) {
       <Stat
         label="Progress"
         value={formatPercent(progress(hunt))}
-        hint={`${formatBytes(hunt.done_bytes + hunt.uncommitted_bytes)} of ${formatBytes(hunt.bytes)}`}
+        hint={unchecked > 0 ? `${plural(unchecked, "file")} unchecked` : done}
       />
       <Stat
         label="Findings"

@@ -71,8 +71,10 @@ function HuntRow({ hunt, hidesCorpus }: { hunt: Hunt; hidesCorpus?: boolean }) {
   );
 }
 
-function Activity({ hunt: { state, bytes_per_second, seconds_left, caught_up_at, waiting_reason } }: { hunt: Hunt }) {
+function Activity({ hunt }: { hunt: Hunt }) {
+  const { state, bytes_per_second, seconds_left, caught_up_at, waiting_reason, dataset_check: check } = hunt;
   if (state !== "running") return <Time value={caught_up_at} />;
+  if (check.unchecked_files > 0 && !check.delay && hunt.outcomes.pending === 0) return "Checking datasets";
   const rate = bytes_per_second ? `${formatBytes(bytes_per_second)}/s` : "";
   const left = seconds_left === null ? "" : `${formatDuration(seconds_left)} left`;
   return [rate, left].filter(Boolean).join(" · ") || (waiting_reason ? "Waiting" : "–");

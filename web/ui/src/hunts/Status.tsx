@@ -20,12 +20,17 @@ const CONNECTIONS = {
 export function HuntBadge({ hunt }: { hunt: Hunt }) {
   const state = hunt.awaits_approval ? "held" : hunt.state;
   const { tone, label } = STATES[state];
-  const isOverdue = Boolean(hunt.listing_overdue_since);
+  const problem = describeProblem(hunt);
   return (
-    <Badge tone={isOverdue ? "warning" : tone} dot>
-      {isOverdue ? `${label}, listing overdue` : label}
+    <Badge tone={problem ? "warning" : tone} dot>
+      {problem ? `${label}, ${problem}` : label}
     </Badge>
   );
+}
+
+function describeProblem({ dataset_check: { delay }, listing_overdue_since }: Hunt): string | undefined {
+  if (delay === "key_loss" || delay === "older_workers") return "needs attention";
+  return listing_overdue_since ? "listing overdue" : undefined;
 }
 
 export function LiveStatus({ connection }: { connection: Connection }) {

@@ -46,9 +46,11 @@ export function exceptions({ files, outcomes }: Hunt): number {
   return files - outcomes.matched - outcomes.clean - outcomes.pending;
 }
 
-/** Returns the fraction of files that have an outcome or that running jobs have scanned. */
-export function progress({ files, outcomes, uncommitted_files, state }: Hunt): number {
-  return files > 0 ? 1 - (outcomes.pending - uncommitted_files) / files : Number(state === "caught_up");
+/** Returns the fraction of files that have an outcome with the current datasets, or that running jobs have scanned. */
+export function progress({ files, outcomes, uncommitted_files, dataset_check, state }: Hunt): number {
+  // A file can be both pending and unchecked.
+  const remaining = Math.max(outcomes.pending - uncommitted_files, dataset_check.unchecked_files);
+  return files > 0 ? 1 - remaining / files : Number(state === "caught_up");
 }
 
 /** Lists the directory entries that a listing skipped, by kind. */

@@ -138,7 +138,7 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn each_dataset_is_answered_by_a_worker_that_has_it() {
         let dispatcher = Dispatcher::default();
         let facts = tokio::select! {

@@ -20,7 +20,7 @@ use scheduling::{Command, Corpus, DATASETS_FORMAT, DatasetCommand, State};
 use service::budget;
 use tokio::{
     task::JoinSet,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tonic::Status;
 use tracing::{info, warn};
@@ -41,6 +41,8 @@ pub(crate) use variables::{RulesetVariables, Variables};
 
 /// Time after which new versions are recorded without knowing which segments they cannot affect.
 const NARROWING_TIMEOUT: Duration = Duration::from_secs(60);
+/// Delay before asking again whether every member and a worker support the log format.
+const UPGRADE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct DatasetChecks {
     storage: Arc<Storage>,
@@ -65,13 +67,12 @@ struct Slot {
 }
 
 impl Slot {
-    /// Takes the result of a finished task. Returns whether another one may start.
-    fn collect(&mut self) -> bool {
-        let Some(joined) = self.task.try_join_next() else { return self.task.is_empty() };
+    /// Takes the result of a finished task.
+    fn collect(&mut self) {
+        let Some(joined) = self.task.try_join_next() else { return };
         let (rounds, result) = joined.unwrap_or_else(|error| (Rounds::default(), Err(error.to_string().into())));
         self.rounds = rounds;
         self.failure = result.err();
-        true
     }
 }
 
@@ -94,8 +95,10 @@ impl DatasetChecks {
             progress.0.clear();
             return;
         }
-        let (_, state) = view.clone_state();
         let mut before = std::mem::take(&mut progress.0);
+        // Collect first, so that the state has the commands of every finished task.
+        before.values_mut().for_each(Slot::collect);
+        let state = Arc::new(view.clone_state().1);
         // Many corpora have the same datasets, and combining the reports takes O(workers).
         let mut combined = BTreeMap::new();
         for (id, corpus) in state.corpora().filter(|(id, corpus)| is_followed(corpus) && state.is_corpus_writable(*id))
@@ -105,9 +108,9 @@ impl DatasetChecks {
                 .or_insert_with(|| reports.served(&corpus.key.tenant, &corpus.spec.datasets));
             self.record_sighting(id, served, view.time());
             let slot = progress.0.entry(id).or_insert_with(|| before.remove(&id).unwrap_or_default());
-            let is_idle = slot.collect();
+            let is_idle = slot.task.is_empty();
             if is_idle && has_work(&state, id, corpus, served) {
-                self.start(id, served.clone(), slot);
+                self.start(Arc::clone(&state), id, served.clone(), slot);
             } else if is_idle {
                 *slot = Slot::default();
             }
@@ -124,29 +127,34 @@ impl DatasetChecks {
         self.last_seen.locked().extend(seen.map(|dataset| ((corpus, dataset.name.clone()), now)));
     }
 
-    fn start(self: &Arc<Self>, id: CorpusId, served: ServedDatasets, slot: &mut Slot) {
+    fn start(self: &Arc<Self>, state: Arc<State>, id: CorpusId, served: ServedDatasets, slot: &mut Slot) {
         let checks = Arc::clone(self);
         let mut rounds = std::mem::take(&mut slot.rounds);
         let task = async move {
-            let result = Box::pin(checks.advance(id, &served, &mut rounds)).await;
+            let result = Box::pin(checks.advance(state, id, &served, &mut rounds)).await;
             (rounds, result)
         };
         slot.task.spawn(budget::process().background().scope(task));
     }
 
     /// Records a corpus's new versions, and proposes what its unchecked results need.
-    async fn advance(&self, id: CorpusId, served: &ServedDatasets, rounds: &mut Rounds) -> Result<(), Failure> {
-        let view = &self.storage.replica.view;
-        if view.read(State::format) < DATASETS_FORMAT {
-            // The format rules out a rollback, so it waits for a worker that can use it.
-            if served.workers != Workers::Capable || !self.proposer.can_propose(DATASETS_FORMAT).await {
-                return Ok(());
-            }
-            self.proposer.propose(Command::EnableFormat(DATASETS_FORMAT), None).await?;
+    async fn advance(
+        &self,
+        mut state: Arc<State>,
+        id: CorpusId,
+        served: &ServedDatasets,
+        rounds: &mut Rounds,
+    ) -> Result<(), Failure> {
+        // The format rules out a rollback, so it waits for a worker that can use it.
+        if state.format() < DATASETS_FORMAT
+            && (served.workers != Workers::Capable || !self.proposer.can_propose(DATASETS_FORMAT).await)
+        {
+            sleep(UPGRADE_POLL_INTERVAL).await;
+            return Ok(());
         }
-        self.record_versions(id, served).await?;
-
-        let (_, state) = view.clone_state();
+        if self.record_versions(&state, id, served).await? {
+            state = Arc::new(self.storage.replica.view.clone_state().1);
+        }
         let unknown = rounds.unclassified(&state, id);
         let mut exempt = Vec::new();
         let mut result = Ok(());
@@ -166,12 +174,15 @@ impl DatasetChecks {
         result
     }
 
-    async fn record_versions(&self, id: CorpusId, served: &ServedDatasets) -> Result<(), Status> {
-        let (_, state) = self.storage.replica.view.clone_state();
-        let Some(corpus) = state.corpus(id) else { return Ok(()) };
+    /// Records the versions that are new, and returns whether there were any.
+    async fn record_versions(&self, state: &State, id: CorpusId, served: &ServedDatasets) -> Result<bool, Status> {
+        let Some(corpus) = state.corpus(id) else { return Ok(false) };
         let versions = new_versions(corpus, served);
         if versions.is_empty() {
-            return Ok(());
+            return Ok(false);
+        }
+        if state.format() < DATASETS_FORMAT {
+            self.proposer.propose(Command::EnableFormat(DATASETS_FORMAT), None).await?;
         }
         let mut exempt = Vec::new();
         let mut has_users = false;
@@ -185,7 +196,7 @@ impl DatasetChecks {
             }
         }
         let unaffected = match changes(corpus, &versions) {
-            Some(changes) if has_users => self.unaffected_segments(&state, id, &changes).await,
+            Some(changes) if has_users => self.unaffected_segments(state, id, &changes).await,
             Some(_) | None => RoaringBitmap::new(),
         };
         let unaffected_segments = unaffected.len();
@@ -194,7 +205,7 @@ impl DatasetChecks {
         for (dataset, version) in versions {
             info!(corpus = %corpus.key, %dataset, version, unaffected_segments, "dataset version recorded");
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Returns the segments that `changes` cannot affect, or none after any failure.

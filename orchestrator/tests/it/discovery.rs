@@ -78,7 +78,7 @@ impl Worker {
     }
 
     /// Returns the refusal of a request, which is empty if it was accepted.
-    async fn answer(&mut self, request: u64) -> String {
+    pub(crate) async fn answer(&mut self, request: u64) -> String {
         let answer = self.receive(&|it| matches!(it, FromLeader::Answer(answer) if answer.request == request)).await;
         let FromLeader::Answer(answer) = answer else { unreachable!() };
         answer.refusal

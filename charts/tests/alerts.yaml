@@ -553,6 +553,19 @@ tests:
           - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, corpus: mail}
             exp_annotations: {summary: "Corpus red/mail of red/main has been holding files without a verdict for 5 minutes"}
 
+  - name: one key loss stays unconfirmed, and another is rolled back
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_dataset_key_loss{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",corpus="mail"}', values: 1x10}
+      - {series: 'dragnet_orchestrator_dataset_key_loss{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",corpus="web"}', values: 1x3 0x7}
+    alert_rule_test:
+      - {alertname: DragnetDatasetKeyLoss, eval_time: 4m, exp_alerts: []}
+      - alertname: DragnetDatasetKeyLoss
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, corpus: mail}
+            exp_annotations: {summary: "A dataset of corpus red/mail of red/main has lost over half of its keys"}
+
   - name: the events of one corpus stop, and those of another recover
     interval: 1m
     input_series:

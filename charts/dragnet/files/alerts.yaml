@@ -211,6 +211,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.pod }} serves no version of dataset {{ $labels.dataset }}"
+      - alert: DragnetDatasetKeyLoss
+        expr: max by (namespace, app_kubernetes_io_instance, tenant, corpus) (dragnet_orchestrator_dataset_key_loss) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A dataset of corpus {{ $labels.tenant }}/{{ $labels.corpus }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} has lost over half of its keys"
       - alert: DragnetDatasetVersionFails
         expr: increase(dragnet_kv_dataset_failures_total[1h]) > 0
         for: 15m

@@ -164,6 +164,18 @@ DragnetDarkReadsSkewed: |
   1. If one source is behind, check its build and rollout, and whether a version is pinned.
   2. If both are current, build them from the same source with the same key and value options. The versions of equal data
      end in the same digest.
+DragnetDatasetKeyLoss: |
+  What to look at
+
+  The corpus names the dataset, the served version, and its number of keys before and after.
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet corpus show {{ $labels.corpus }} --tenant {{ $labels.tenant }}
+
+  What to do
+
+  1. If the source was cut short, run `dragnet dataset rollback URL`. Hunts then check the files that were scanned
+     meanwhile.
+  2. If the loss is intended, confirm it with `dragnet dataset announce URL VERSION`. Hunts then check all files.
 DragnetDatasetNotServed: |
   What to look at
 

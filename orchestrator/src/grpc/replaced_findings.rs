@@ -1,4 +1,4 @@
-//! Lists the findings objects of earlier ruleset versions, in which clients look up findings that no longer exist.
+//! Lists the findings objects that later scans have replaced, in which clients look up findings that no longer exist.
 //!
 //! The state knows only the current objects, so the others are listed from object storage. A few hunts are listed at a
 //! time, as the client consumes the stream.
@@ -21,8 +21,8 @@ use super::{findings, footprint, views::HuntFilter};
 /// Number of hunts that are listed at once.
 const CONCURRENT_LISTINGS: usize = 8;
 
-/// A hunt of a ruleset version that is not the current one.
-type EarlierHunt = ((CorpusId, RulesetId), RulesetVersion);
+/// A hunt at a ruleset version whose objects may have been replaced.
+type VersionedHunt = ((CorpusId, RulesetId), RulesetVersion);
 
 /// Streams the replaced objects of the selected hunts, newest version first.
 pub(super) async fn list(
@@ -37,7 +37,14 @@ pub(super) async fn list(
     let mut hunts = Vec::new();
     for (id, corpora) in corpora {
         let Some(ruleset) = state.ruleset(id) else { continue };
-        for (age, version) in earlier_versions(&store, ruleset).await?.into_iter().rev().enumerate() {
+        // A change of datasets replaces results without a new version.
+        let current = ruleset.current();
+        for corpus in &corpora {
+            if state.corpus(*corpus).is_some_and(|corpus| corpus.datasets.is_tracked()) {
+                hunts.push(((0, Reverse(Some(current.put_at))), ((*corpus, id), current.number)));
+            }
+        }
+        for (age, version) in (1..).zip(earlier_versions(&store, ruleset).await?.into_iter().rev()) {
             let order = (age, Reverse(ruleset.version(version).map(|version| version.put_at)));
             hunts.extend(corpora.iter().map(|corpus| (order, ((*corpus, id), version))));
         }
@@ -71,7 +78,7 @@ async fn earlier_versions(store: &Store, ruleset: &Ruleset) -> Result<BTreeSet<R
     Ok(versions)
 }
 
-async fn objects_of(state: Arc<State>, store: Store, hunt: EarlierHunt) -> Result<Vec<v1::FindingsObject>, Status> {
+async fn objects_of(state: Arc<State>, store: Store, hunt: VersionedHunt) -> Result<Vec<v1::FindingsObject>, Status> {
     let (ids @ (corpus_id, ruleset_id), version) = hunt;
     let (Some(corpus), Some(ruleset)) = (state.corpus(corpus_id), state.ruleset(ruleset_id)) else {
         return Ok(Vec::new());
@@ -79,16 +86,30 @@ async fn objects_of(state: Arc<State>, store: Store, hunt: EarlierHunt) -> Resul
     let prefix = keys::attempts(&ruleset.key, version, &corpus.key);
     let listed = findings::with_timeout(&prefix, store.list(&prefix)).await?;
     let attempts = listed.iter().filter_map(|object| keys::Attempt::parse(&object.key));
-    let replaced = attempts.filter(|it| {
-        it.output == keys::AttemptOutput::Findings && findings::is_replaced(&state, ids, it.segment, version, it.lease)
+    let replaced = attempts.filter(|attempt| {
+        attempt.output == keys::AttemptOutput::Findings
+            && state.lease(attempt.lease).is_none()
+            && findings::is_replaced(&state, ids, attempt.segment, version, attempt.lease)
     });
+    // Clients tell the findings that a change of datasets has ended from those that retention has deleted by this number.
+    let checked_files = |segment| {
+        let has_result = state.coverage(corpus_id, ruleset_id).is_some_and(|hunt| hunt.done_version(segment).is_some());
+        match corpus.segment(segment) {
+            Some(stored) if has_result && corpus.datasets.is_tracked() => stored.files,
+            Some(_) | None => 0,
+        }
+    };
     let objects = replaced.map(|attempt| v1::FindingsObject {
         ruleset: Some((&ruleset.key).into()),
         corpus: Some((&corpus.key).into()),
         version: Some(v1::VersionRef { number: version.0, ..Default::default() }),
         corpus_id: corpus_id.0,
         ruleset_id: ruleset_id.0,
-        segment: Some(v1::Segment { ordinal: attempt.segment.0, ..Default::default() }),
+        segment: Some(v1::Segment {
+            ordinal: attempt.segment.0,
+            files: checked_files(attempt.segment),
+            ..Default::default()
+        }),
         lease: Some(attempt.lease.into()),
         storage_url: store.url().to_owned(),
         ..Default::default()

@@ -1,4 +1,4 @@
-//! Implements `--id`, which prints one finding even if its file is gone or its rule was changed or removed.
+//! Implements `--id`, which prints one finding even if its file is gone, or a change of rules or datasets has ended it.
 
 use std::ops::ControlFlow;
 
@@ -35,7 +35,12 @@ pub(super) async fn print(
     if ids.first() != Some(&finding.id()) {
         notify(format!("note: finding {id} is no longer listed; showing its latest version"));
     }
-    let explanation = standing.rule_status.and_then(|status| status.explain(&finding, standing.is_superseded));
+    let explanation = match standing.rule_status {
+        Some(status) if standing.is_superseded && standing.presence != Presence::Kept => {
+            Some(status.explain_ending(&finding))
+        }
+        status => status.and_then(|status| status.explain(&finding, standing.is_superseded)),
+    };
     printer.print(&[finding], standing, out)?;
     if let Some(explanation) = explanation.map(|text| one_line(&text)) {
         if printer.export.is_some() || out.is_json() {
@@ -47,7 +52,7 @@ pub(super) async fn print(
     printer.export.map_or(Ok(()), |export| export.finish(true, None, out))
 }
 
-/// Returns the first of `ids` that is listed, or else the first that a change of its rule has ended.
+/// Returns the first of `ids` that is listed, or else the first that a change of its rule or of datasets has ended.
 async fn find(ids: &[FindingId], args: &Args, cluster: &Cluster) -> Result<Option<(Finding, Standing)>> {
     for id in ids {
         if let Some((finding, presence)) = find_listed(*id, args, cluster).await? {
@@ -56,10 +61,9 @@ async fn find(ids: &[FindingId], args: &Args, cluster: &Cluster) -> Result<Optio
         }
     }
     for id in ids {
-        let Some(finding) = find_in_history(cluster, *id).await? else { continue };
-        let status = rule_status(&finding, cluster).await?;
-        // If the rule is unchanged, then retention or the removal of a corpus ended the finding.
-        if status != RuleStatus::Current {
+        let Some(replaced) = find_in_history(cluster, *id).await? else { continue };
+        let status = rule_status(&replaced.finding, cluster).await?;
+        if let Some(finding) = replaced.if_ended(status) {
             let standing = Standing { rule_status: Some(status), is_superseded: true, ..Standing::default() };
             return Ok(Some((finding, standing)));
         }

@@ -58,7 +58,7 @@ pub(super) async fn run(dry_run: bool, superseded: bool, ctx: &mut Context) -> R
     Ok(())
 }
 
-/// Removes from `ids` the findings that a rule change may have ended. They return if the change is reverted.
+/// Removes from `ids` the findings that a change of rules or datasets may have ended. They return if it is reverted.
 async fn exclude_superseded(
     cluster: &Cluster,
     decisions: &[(Decision, Vec<FindingId>)],
@@ -77,13 +77,16 @@ async fn exclude_superseded(
     Ok(())
 }
 
-/// Returns the time of the last rule change in a corpus that has merged segments. A merge discards the results of
-/// earlier ruleset versions, so any finding from before that time may have been ended by a change.
+/// Returns the time of the last change of rules or datasets in a corpus that has merged segments. A merge discards the
+/// replaced results, so any finding from before that time may have been ended by a change.
 fn last_untraceable_change(hunts: &[v1::Hunt], corpora: &[v1::Corpus]) -> Option<u64> {
     let merged: HashSet<_> = corpora.iter().filter(|it| it.dropped_segments > 0).map(|it| it.id).collect();
     let number = |hunt: &v1::Hunt| Some(hunt.version.as_ref()?.version.as_ref()?.number);
     let changed = hunts.iter().filter(|hunt| number(hunt).is_some_and(|number| number > 1));
-    changed.filter(|hunt| merged.contains(&hunt.corpus_id)).map(|hunt| hunt.started_at_ms).max()
+    let of_rules = changed.filter(|hunt| merged.contains(&hunt.corpus_id)).map(|hunt| hunt.started_at_ms);
+    let last_change = |corpus: &v1::Corpus| Some(corpus.dataset_state.as_ref()?.last_change.as_ref()?.changed_at_ms);
+    let of_datasets = corpora.iter().filter(|corpus| merged.contains(&corpus.id)).filter_map(last_change);
+    of_rules.chain(of_datasets).max()
 }
 
 /// Returns the IDs among `ids` that belong to no finding, not even of a gone file. Fails if findings may be missing.

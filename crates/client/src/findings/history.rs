@@ -1,4 +1,4 @@
-//! Looks up findings that a change of their rule has ended, and tells what became of a finding's rule.
+//! Looks up findings that a change of their rule or of datasets has ended, and tells what became of a finding's rule.
 
 use std::collections::{HashMap, HashSet};
 
@@ -41,6 +41,29 @@ impl RuleStatus {
             Self::Removed => format!("was removed from ruleset {ruleset}"),
         };
         Some(format!("Rule {rule} {change}. This finding is from version {found_in}."))
+    }
+
+    /// Describes why a finding from [`find_in_history`] is no longer listed.
+    pub fn explain_ending(self, finding: &Finding) -> String {
+        self.explain(finding, true).unwrap_or_else(|| {
+            format!("Rule {} is unchanged, but does not report this file with the current datasets.", finding.rule)
+        })
+    }
+}
+
+/// A finding in a result that has been replaced.
+#[derive(Clone, Debug)]
+pub struct ReplacedFinding {
+    pub finding: Finding,
+    /// Whether its corpus follows datasets, and has a later result for the same segment.
+    is_rescanned: bool,
+}
+
+impl ReplacedFinding {
+    /// Returns the finding if a change of its rule or of datasets has ended it. Otherwise, retention or the removal of a
+    /// corpus has deleted it.
+    pub fn if_ended(self, status: RuleStatus) -> Option<Finding> {
+        (self.is_rescanned || status != RuleStatus::Current).then_some(self.finding)
     }
 }
 
@@ -144,11 +167,11 @@ fn private_rules(source: &str) -> HashSet<String> {
     private.difference(&public).map(|name| (*name).to_owned()).collect()
 }
 
-/// Searches the results of earlier ruleset versions for a finding, newest version first.
+/// Searches the replaced results for a finding, newest ruleset version first.
 ///
 /// An ID reveals nothing about its finding, so this reads every replaced object that garbage collection has left, until
 /// it finds the ID. A leader of an earlier release lists the current objects instead.
-pub fn find_in_history(cluster: &Cluster, id: FindingId) -> BoxFuture<'_, Result<Option<Finding>>> {
+pub fn find_in_history(cluster: &Cluster, id: FindingId) -> BoxFuture<'_, Result<Option<ReplacedFinding>>> {
     Box::pin(async move {
         let tenant = cluster.tenant().to_string();
         let request = v1::ListFindingsRequest { tenant, replaced: true, ..Default::default() };
@@ -170,7 +193,11 @@ pub fn find_in_history(cluster: &Cluster, id: FindingId) -> BoxFuture<'_, Result
     })
 }
 
-async fn find_in_object(cluster: &Cluster, object: v1::FindingsObject, id: FindingId) -> Result<Option<Finding>> {
+async fn find_in_object(
+    cluster: &Cluster,
+    object: v1::FindingsObject,
+    id: FindingId,
+) -> Result<Option<ReplacedFinding>> {
     let bytes = match cluster.read_findings(&object).await {
         Err(error) if is_lost_object(&error) => return Ok(None),
         bytes => bytes?,
@@ -185,7 +212,8 @@ async fn find_in_object(cluster: &Cluster, object: v1::FindingsObject, id: Findi
         // Nothing repairs a replaced object, so a damaged one counts as deleted.
         result.ok().and(found)
     };
-    Ok(blocking(search).await)
+    let is_rescanned = object.segment.is_some_and(|segment| segment.files > 0);
+    Ok(blocking(search).await.map(|finding| ReplacedFinding { finding, is_rescanned }))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ mod unseen;
 
 pub use cursor::{Cursor, CursorError, ObjectId};
 pub use download::{Download, storage_key};
-pub use history::{RuleCatalog, RuleStatus, find_in_history};
+pub use history::{ReplacedFinding, RuleCatalog, RuleStatus, find_in_history};
 pub use listing::Listing;
 pub use objects::ObjectReader;
 pub use outline::{Interest, Outlines};

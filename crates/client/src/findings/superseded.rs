@@ -1,4 +1,4 @@
-//! Checks many finding IDs at once against the results of earlier ruleset versions.
+//! Checks many finding IDs at once against the results that have been replaced.
 
 use std::collections::HashSet;
 
@@ -12,7 +12,7 @@ use crate::{Cluster, Error, Result, next_message};
 /// Number of objects that are fetched at once.
 const CONCURRENT_READS: usize = 8;
 
-/// Removes from `ids` each finding that an earlier ruleset version found.
+/// Removes from `ids` each finding that is in a replaced result.
 ///
 /// Like [`find_in_history`](super::find_in_history), this sees only the objects that garbage collection has left.
 pub fn remove_found_in_history<'a>(cluster: &'a Cluster, ids: &'a mut HashSet<FindingId>) -> BoxFuture<'a, Result<()>> {

@@ -110,13 +110,17 @@ impl FindingDetail {
             Value::String(value) => FindingMetadata { name, value },
             other => FindingMetadata { name, value: other.to_string() },
         });
+        let explanation = match status {
+            Some(status) if is_superseded && !summary.kept => Some(status.explain_ending(&finding)),
+            status => status.and_then(|status| status.explain(&finding, is_superseded)),
+        };
         Self {
             summary,
             version: finding.version,
             found_in: finding.found_in,
             rule_status: status,
             superseded: is_superseded,
-            explanation: status.and_then(|status| status.explain(&finding, is_superseded)),
+            explanation,
             engine: finding.engine.clone(),
             engine_version: finding.engine_version.clone(),
             metadata: metadata.collect(),

@@ -1,8 +1,8 @@
-//! Explains findings whose rules were changed or removed.
+//! Explains findings whose rules were changed or removed, or that a change of datasets has ended.
 
 use std::{sync::Arc, time::Duration};
 
-use client::findings::{RuleCatalog, RuleStatus, find_in_history};
+use client::findings::{ReplacedFinding, RuleCatalog, RuleStatus, find_in_history};
 use findings::{Finding, FindingId};
 use tokio::{sync::Mutex, time::timeout};
 use types::Name;
@@ -19,7 +19,7 @@ const SEARCH_BYTES: usize = 32 << 20;
 pub(super) struct History {
     catalogs: VersionCache<RuleCatalog>,
     /// The last finding that a search found, which the UI requests several times. The lock allows one search at a time.
-    last_found: Mutex<Option<Finding>>,
+    last_found: Mutex<Option<ReplacedFinding>>,
 }
 
 impl History {
@@ -27,7 +27,7 @@ impl History {
         Self { catalogs, last_found: Mutex::default() }
     }
 
-    /// Returns the first of the findings `ids` that a change of its rule has ended.
+    /// Returns the first of the findings `ids` that a change of its rule or of datasets has ended.
     pub(super) async fn find(&self, scope: &Scope, ids: &[FindingId]) -> Result<Option<Finding>, ApiError> {
         memory::reserve(SEARCH_BYTES).await?;
         for id in ids {
@@ -45,14 +45,14 @@ impl History {
                  ruleset versions takes too long here, but `dragnet findings --id {id}` has no time limit"
             )));
         };
-        let Some(finding) = found? else { return Ok(None) };
-        // If the rule is unchanged, then retention or the removal of a corpus ended the finding.
-        Ok((self.rule_status(scope, &finding).await? != RuleStatus::Current).then_some(finding))
+        let Some(replaced) = found? else { return Ok(None) };
+        let status = self.rule_status(scope, &replaced.finding).await?;
+        Ok(replaced.if_ended(status))
     }
 
-    async fn search(&self, scope: &Scope, id: FindingId) -> client::Result<Option<Finding>> {
+    async fn search(&self, scope: &Scope, id: FindingId) -> client::Result<Option<ReplacedFinding>> {
         let mut last_found = self.last_found.lock().await;
-        if last_found.as_ref().is_none_or(|finding| finding.id() != id) {
+        if last_found.as_ref().is_none_or(|replaced| replaced.finding.id() != id) {
             *last_found = find_in_history(scope.cluster(), id).await?;
         }
         Ok(last_found.clone())

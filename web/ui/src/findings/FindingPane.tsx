@@ -36,6 +36,12 @@ import { useFinding } from "./queries";
 import { Timeline } from "./Timeline";
 import { TriageForm } from "./TriageForm";
 
+const EXPLANATION_TITLES = {
+  current: "The finding has ended",
+  changed: "The rule was changed",
+  removed: "The rule was removed",
+};
+
 export function FindingPane({ id, onClose }: { id: string; onClose: () => void }) {
   const query = useFinding(id);
   const decided = useDecided();
@@ -104,10 +110,7 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
           </p>
         )}
         {finding.explanation && (
-          <Notice
-            tone="warning"
-            title={finding.rule_status === "removed" ? "The rule was removed" : "The rule was changed"}
-          >
+          <Notice tone="warning" title={EXPLANATION_TITLES[finding.rule_status ?? "changed"]}>
             <Text value={finding.explanation} />
             {finding.superseded && !finding.kept && " It is no longer listed."}
           </Notice>

@@ -2,6 +2,7 @@
 
 mod fixture;
 mod seeded;
+mod triage;
 mod upgrade;
 
 use std::fs;

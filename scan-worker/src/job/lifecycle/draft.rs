@@ -164,9 +164,12 @@ impl<'a> Draft<'a> {
 
     /// Returns whether the known finding `id` is new in `file` because its content has returned.
     pub(super) fn is_back(&self, file: u32, id: u128, answers: &Answers) -> bool {
-        let follows_resolution =
-            answers.resolved_at.get(&id).is_some_and(|at| self.history.follows_resolution(file, *at));
-        self.scan.may_have_returned(file) || (follows_resolution && !self.scan.inherited.contains(&file))
+        let resolved_at = answers.resolved_at.get(&id);
+        let follows_resolution = resolved_at.is_some_and(|at| self.history.follows_resolution(file, *at));
+        // A check reads files that never left. As with a restored rule, a restored value must not undo a resolution.
+        let stays_resolved = resolved_at.is_some() && self.scan.target.is_check();
+        (self.scan.may_have_returned(file) && !stays_resolved)
+            || (follows_resolution && !self.scan.inherited.contains(&file))
     }
 
     /// Returns the IDs and hashes to look up for [`Self::finish`].

@@ -49,7 +49,7 @@ pub struct HuntView {
     /// Number of files that a scan could not find, but whose removal no listing has confirmed yet. Included in
     /// `outcomes.gone`. Always 0 for a superseded ruleset version.
     pub missing_files: u64,
-    /// Number of [unchecked](Coverage::unchecked) segments. Always 0 for a superseded ruleset version.
+    /// Number of [unchecked](Coverage::unchecked) segments. Always 0 for a superseded version or a retired hunt.
     pub unchecked_segments: u64,
     /// See [`Coverage::has_assumed_values`]. Always `false` for a superseded ruleset version.
     pub has_assumed_values: bool,
@@ -275,7 +275,9 @@ impl State {
         let is_current = version.number == ruleset.current().number;
         let missing = coverage.missing_at(version.number).map(|(_, files)| files);
         let missing_files = if is_current { missing.sum::<u64>() } else { 0 };
-        let unchecked_segments = if is_current { coverage.unchecked().len() } else { 0 };
+        // An ended hunt keeps its receipt. Its marks count again if it is resumed.
+        let follows_datasets = is_current && !self.has_ended((corpus_id, ruleset_id));
+        let unchecked_segments = if follows_datasets { coverage.unchecked().len() } else { 0 };
         let is_settled = missing_files == 0 && hunt.held_files == 0 && unchecked_segments == 0;
         let caught_up_at = if is_settled { hunt.caught_up_at } else { None };
         let state = self.hunt_state(corpus, ruleset, version.number, caught_up_at);

@@ -5,6 +5,7 @@
 use types::ArchiveTotals;
 
 use super::Step;
+use crate::HuntState;
 
 pub(super) fn check(step: &Step<'_>) {
     for hunt in step.after.hunts() {
@@ -26,7 +27,8 @@ pub(super) fn check(step: &Step<'_>) {
         let pending: u64 = pending.map(|(_, segment)| u64::from(segment.files)).sum();
         assert_eq!(hunt.pending_files, pending + hunt.held_files);
         let is_complete = hunt.pending_files == 0 && hunt.missing_files == 0 && hunt.listed_once;
-        assert_eq!(hunt.caught_up_at.is_some(), is_complete && coverage.unchecked().is_empty());
+        let awaits_checks = !coverage.unchecked().is_empty() && hunt.state != HuntState::Retired;
+        assert_eq!(hunt.caught_up_at.is_some(), is_complete && !awaits_checks);
         let mut archives = ArchiveTotals::new(coverage.opens_archives());
         let done = coverage.archives().filter(|(segment, _)| !segments.contains(segment.0));
         done.for_each(|(_, segment)| archives.merge(&segment.totals()));

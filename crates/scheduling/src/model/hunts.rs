@@ -26,7 +26,8 @@ impl Model {
         }
         let is_current = number == self.current(ruleset_id);
         let values: Vec<_> = if is_current { self.values_rows(corpus_id, ruleset_id).collect() } else { Vec::new() };
-        let unchecked_segments = values.iter().filter(|row| row.is_unchecked).count() as u64;
+        let has_ended = self.has_ended(corpus_id, ruleset_id);
+        let unchecked_segments = values.iter().filter(|row| row.is_unchecked && !has_ended).count() as u64;
         let has_assumed_values = values.iter().any(|row| row.is_assumed())
             || (is_current && corpus.datasets.recorded_assumed.contains(&ruleset_id));
         let caught_up_at =

@@ -287,6 +287,21 @@ fn paused_hunt_and_earlier_ruleset_version_are_marked_too() {
 }
 
 #[test]
+fn retired_hunt_keeps_its_receipt_and_is_checked_when_it_returns() {
+    let mut scenario = Scenario::with_recorded_values(2);
+    scenario.set_state("rules", RulesetState::Retired);
+    let before = scenario.hunt(CORPUS, RULES, 1);
+    scenario.publish("2");
+    assert!(before.caught_up_at.is_some());
+    assert_eq!(scenario.hunt(CORPUS, RULES, 1), before);
+
+    scenario.set_state("rules", RulesetState::Active);
+    let hunt = scenario.hunt(CORPUS, RULES, 1);
+    assert_eq!((hunt.state, hunt.unchecked_segments), (HuntState::Running, 2));
+    scenario.assert_consistent();
+}
+
+#[test]
 fn ruleset_version_without_variables_is_never_marked() {
     let mut scenario = Scenario::with_recorded_values(1);
     scenario.publish("2");

@@ -191,8 +191,10 @@ impl Gathered {
     fn convert_list(&mut self, list: &HashList, namespace: &str, location: &str) -> Result<String, Rejection> {
         self.hashes += list.hashes.len();
         if self.hashes > MAX_LIST_HASHES {
-            let message =
-                format!("spec.sources has more than {MAX_LIST_HASHES} hashes; divide them among several YaraRulesets");
+            let message = format!(
+                "spec.sources has more than {MAX_LIST_HASHES} hashes; build a BatchDataset from them, and list it as \
+                 NAME:bad in the Corpus's spec.datasets"
+            );
             return Err(Rejection { reason: reason::RULES_TOO_LARGE, message });
         }
         self.warnings.extend(list.warning(namespace).map(|warning| format!("{location}: {}", warning.message)));

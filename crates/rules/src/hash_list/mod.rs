@@ -45,7 +45,10 @@ pub struct HashList {
 /// The reason why a file with hashes cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HashListError {
-    #[error("it has more than {MAX_LIST_HASHES} hashes; use a shorter export, or split it into several rulesets")]
+    #[error(
+        "it has more than {MAX_LIST_HASHES} hashes; build a dataset from it with `dragnet dataset build`, and declare \
+         that with `dragnet corpus set CORPUS --dataset NAME:bad`"
+    )]
     TooManyHashes,
     #[error("it has a header but no rows; check that the export is complete")]
     NoRows,

@@ -355,6 +355,7 @@ fn only_the_rules_of_listed_hashes_are_recognised() {
 fn longest_list_gets_one_unit_per_hash() {
     let lines: Vec<_> = (0..=MAX_LIST_HASHES).map(|number| format!("{number:032x}")).collect();
     assert_eq!(HashList::parse(lines.join("\n").as_bytes()), Err(HashListError::TooManyHashes));
+    assert!(HashListError::TooManyHashes.to_string().contains("--dataset NAME:bad"));
     let files = BTreeMap::from([(PathBuf::from("list.txt"), lines[1..].join("\n").into_bytes())]);
     let source = RuleLoader::from_memory(files).sources().unwrap().remove(0).into_source();
     let units = program(&split(vec![source]), None).units;

@@ -256,8 +256,11 @@ impl Survey {
         let mut segments = candidates.map_or_else(|| corpus.live().into_iter().collect(), VecDeque::from_iter);
         segments.retain(|segment| !corpus.is_all_gone(SegmentOrdinal(*segment)));
         let hunts = hunts(&self.state, id, &corpus);
-        let waiting: Vec<_> =
-            hunts.iter().map(|(it, hunt)| (hunt.pending(it.current().number, &corpus), *hunt)).collect();
+        // An unchecked result may lack the findings of a dataset's new version.
+        let waiting: Vec<_> = hunts
+            .iter()
+            .map(|(ruleset, hunt)| (hunt.pending(ruleset.current().number, &corpus) | hunt.unchecked(), *hunt))
+            .collect();
         let is_all_pending = !has_rules || awaits_full_scan(&self.state, id, &corpus);
         let is_pending = |segment: &u32| {
             is_all_pending

@@ -193,6 +193,22 @@ async fn files_wait_for_a_ruleset_that_was_paused_before_archives_were_opened() 
 }
 
 #[tokio::test]
+async fn files_wait_for_their_check_after_a_change_of_datasets() {
+    let mut fleet = Fleet::new();
+    fleet.list(&[&["a/1"]], &[]).await;
+    fleet.scan(0, &[]);
+    fleet.commit(Command::EnableFormat(scheduling::DATASETS_FORMAT));
+    let stored = fleet.state.corpus(CORPUS).unwrap().clone();
+    let spec = CorpusSpec { datasets: vec!["listed".parse().unwrap()], ..stored.spec };
+    fleet.commit(Command::PutCorpus { key: stored.key, spec });
+    assert_eq!(fleet.survey("").await, ["a 0: 0 1 0"]);
+
+    let command = scheduling::DatasetCommand::Exempt { rulesets: vec![(RulesetId(1), types::RulesetVersion(1))] };
+    fleet.commit(Command::Datasets { corpus: CORPUS, command });
+    assert_eq!(fleet.survey("").await, ["a 0: 1 0 0"]);
+}
+
+#[tokio::test]
 async fn container_counts_as_scanned_only_with_all_of_its_members() {
     let mut fleet = Fleet::new();
     let (stored, limits) = (fleet.state.corpus(CORPUS).unwrap().clone(), ArchiveLimits::DEFAULT);

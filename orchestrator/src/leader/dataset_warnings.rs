@@ -265,8 +265,8 @@ mod tests {
     #[test]
     fn returns_distinct_warnings_for_requested_datasets() {
         let warnings = DatasetWarnings::default();
-        let (first, second) =
-            (warnings.register(String::new(), None, true), warnings.register(String::new(), None, true));
+        let first = warnings.register(String::new(), None, true);
+        let second = warnings.register(String::new(), None, true);
         assert_eq!(warnings_for(&warnings, &["a"]), [""; 0], "no worker has reported yet");
         first.replace(&surveyed(&["a", "b"], &[("a", "odd keys"), ("b", "away")]));
         second.replace(&surveyed(&["a"], &[("a", "odd keys")]));
@@ -281,8 +281,8 @@ mod tests {
             let missing = warnings.missing(&Tenant::default(), &names);
             missing.iter().map(|missing| format!("{} {}", missing.dataset, missing.workers.join(" "))).collect()
         };
-        let (first, second) =
-            (warnings.register("one".to_owned(), None, true), warnings.register("two".to_owned(), None, true));
+        let first = warnings.register("one".to_owned(), None, true);
+        let second = warnings.register("two".to_owned(), None, true);
         assert_eq!(missing(), [""; 0]);
         first.replace(&surveyed(&["a"], &[]));
         assert_eq!(missing(), ["b one"]);
@@ -297,7 +297,8 @@ mod tests {
     fn dataset_is_served_unless_it_is_missing_starting_or_down() {
         let warnings = DatasetWarnings::default();
         let is_served = || warnings.are_served(&Tenant::default(), &[Name::new("a").unwrap()]);
-        let (old, new) = (warnings.register(String::new(), None, true), warnings.register(String::new(), None, true));
+        let old = warnings.register(String::new(), None, true);
+        let new = warnings.register(String::new(), None, true);
         old.replace(&surveyed(&[], &[]));
         assert!(!is_served());
         let states = Some(v1::DatasetStates { ready: Vec::new(), starting: vec!["a".to_owned()] });
@@ -314,10 +315,8 @@ mod tests {
     #[test]
     fn dedicated_worker_warns_only_its_tenant() {
         let warnings = DatasetWarnings::default();
-        let (own, other) = (
-            warnings.register(String::new(), Some(Tenant::default()), true),
-            warnings.register(String::new(), Some("red".parse().unwrap()), true),
-        );
+        let own = warnings.register(String::new(), Some(Tenant::default()), true);
+        let other = warnings.register(String::new(), Some("red".parse().unwrap()), true);
         own.replace(&surveyed(&["a"], &[("a", "ours")]));
         other.replace(&surveyed(&["a"], &[("a", "theirs")]));
         assert_eq!(warnings_for(&warnings, &["a"]), ["a: ours"]);

@@ -141,11 +141,8 @@ impl Objects<'_> {
     async fn latest_rule_failures(&self, prefix: &str) -> Result<BTreeMap<SegmentOrdinal, LeaseId>, Error> {
         let mut latest = BTreeMap::new();
         let objects = self.store.list(prefix).await?;
-        for attempt in objects
-            .iter()
-            .filter_map(|it| keys::Attempt::parse(&it.key))
-            .filter(|it| it.output == keys::AttemptOutput::RuleFailures)
-        {
+        let attempts = objects.iter().filter_map(|object| keys::Attempt::parse(&object.key));
+        for attempt in attempts.filter(|attempt| attempt.output == keys::AttemptOutput::RuleFailures) {
             let lease = latest.entry(attempt.segment).or_insert(attempt.lease);
             *lease = attempt.lease.max(*lease);
         }

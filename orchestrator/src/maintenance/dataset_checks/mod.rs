@@ -78,8 +78,14 @@ impl Slot {
 
 impl DatasetChecks {
     pub(crate) fn new(storage: Arc<Storage>, proposer: Arc<Proposer>, dispatcher: Arc<Dispatcher>) -> Self {
-        let (narrowing, variables, last_seen) = Default::default();
-        Self { storage, proposer, dispatcher, narrowing, variables, last_seen }
+        Self {
+            storage,
+            proposer,
+            dispatcher,
+            narrowing: narrow::Narrowing::default(),
+            variables: Arc::default(),
+            last_seen: Mutex::default(),
+        }
     }
 
     /// Returns the last time at which a worker of this leader could see a version of the corpus's `dataset`.

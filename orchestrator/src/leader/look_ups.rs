@@ -119,6 +119,7 @@ mod tests {
                 priority: Priority::default(),
                 engine: Engine::Libyara,
                 conventions: types::Conventions::Dragnet,
+                uses_known_bad: false,
                 by: None,
             };
             commit(&mut state, index, command);

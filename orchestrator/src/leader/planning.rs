@@ -94,7 +94,7 @@ impl Planning {
             conventions,
             watches: _,
             scoped_manifests: _,
-            dataset_values: _,
+            dataset_values,
         } = capabilities;
         self.planner.set_capabilities(
             session,
@@ -110,6 +110,7 @@ impl Planning {
                 containers,
                 large_files,
                 conventions,
+                dataset_values,
             },
         );
         self.identities.attach(session, capabilities);
@@ -377,6 +378,7 @@ impl Planning {
             matches!(it.work, Work::Scan { .. }) && self.planner.awaits_datasets(state, it.session, it.work.corpus())
         });
         awaits_datasets || self.planner.lacks_engine_for(state, lease) || self.planner.lacks_formats_for(state, lease)
+            || self.planner.lacks_values_for(state, lease)
     }
 
     /// Returns whether every member can read `command`.
@@ -403,7 +405,11 @@ impl Planning {
     pub(super) fn is_premature(&self, state: &State, command: &Command) -> bool {
         match command {
             Command::SettleListing { result: ListingResult::Split { .. }, .. } => false,
-            Command::SettleIndex { .. } | Command::Compaction(_) => !self.format.supports(state, command.format()),
+            Command::SettleIndex { .. } | Command::Compaction(_) => {
+                let mut logged = command.clone();
+                archives::downgrade(state, &mut logged);
+                !self.format.supports(state, logged.format())
+            }
             _ => !self.supports_scale(state) && command.format() >= SCALE_FORMAT,
         }
     }

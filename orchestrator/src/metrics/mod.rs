@@ -197,6 +197,7 @@ impl Metrics {
             | Event::ShareSet { .. }
             | Event::TenancyChanged { .. }
             | Event::HuntDeleted { .. }
+            | Event::DatasetsUpdated { .. }
             | Event::ReplayQueued { .. }
             | Event::VersionDeleted { .. } => 0,
         };

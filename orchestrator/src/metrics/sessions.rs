@@ -53,6 +53,8 @@ pub(crate) enum WorkerFeature {
     YaraX,
     /// Running rulesets with THOR's conventions.
     Conventions,
+    /// Running rules with `known_bad`, honoring the roles of datasets, and checking their values.
+    DatasetValues,
 }
 
 #[derive(Debug)]

@@ -377,7 +377,13 @@ fn merge_result(state: &State, lease: LeaseId) -> Command {
     let results = job.targets.iter().map(|target| {
         let hunt = state.coverage(job.corpus, target.ruleset).unwrap().hunt(target.version).unwrap();
         let [matched, findings] = [hunt.outcomes.matched, hunt.findings].map(|count| u32::try_from(count).unwrap());
-        MergedResult { ruleset: target.ruleset, matched, findings, rule_failures: hunt.rule_failures.files }
+        MergedResult {
+            ruleset: target.ruleset,
+            matched,
+            findings,
+            rule_failures: hunt.rule_failures.files,
+            values: Default::default(),
+        }
     });
     let result = CompactionResult::Done { segment, index_format: 0, identity_level: None, results: results.collect() };
     Command::Compaction(CompactionCommand::Settle { lease, result })

@@ -33,7 +33,13 @@ fn merge(lease: LeaseId) -> [LogEntry; 2] {
     let work = Work::Compact { corpus: CorpusId(1), sources: vec![SegmentOrdinal(0), SegmentOrdinal(1)] };
     let grant = Command::GrantLeases { grants: vec![Grant { session: fixtures::SESSION, work }] };
     let segment = SegmentDescriptor { manifest: fixtures::manifest("blue", SEGMENTS), files: 2, bytes: 2 };
-    let results = vec![MergedResult { ruleset: RulesetId(1), matched: 2, findings: 4, rule_failures: 0 }];
+    let results = vec![MergedResult {
+        ruleset: RulesetId(1),
+        matched: 2,
+        findings: 4,
+        rule_failures: 0,
+        values: Default::default(),
+    }];
     let result = CompactionResult::Done { segment, index_format: 0, identity_level: None, results };
     let settle = CompactionCommand::Settle { lease, result };
     [grant, Command::Compaction(settle)].map(|command| entry(vec![command]))

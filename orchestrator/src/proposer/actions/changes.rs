@@ -50,6 +50,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         Command::Rescan { hunts, scope } => {
             let files = match scope {
                 RescanScope::Everything { .. } => "all files",
+                RescanScope::Datasets => "files whose dataset values have changed",
                 RescanScope::Exceptions { .. } | RescanScope::Incomplete | RescanScope::Missing => {
                     "files without a result"
                 }
@@ -118,6 +119,8 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::EnableFormat13
         | Command::EnableFormat14
         | Command::EnableFormat15
+        | Command::EnableFormat(_)
+        | Command::Datasets { .. }
         | Command::EnableLifecycle
         | Command::SkipDisabledRules { .. }
         | Command::Rewind { .. } // described by the leader

@@ -136,6 +136,7 @@ fn push(version: u64) -> Command {
         priority,
         engine: types::Engine::Libyara,
         conventions: types::Conventions::Dragnet,
+        uses_known_bad: false,
         by: None,
     }
 }

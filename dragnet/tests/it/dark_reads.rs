@@ -64,6 +64,7 @@ fn candidate_is_compared_and_then_answers_without_a_restart() {
     build("next", "new");
     wait_for_versions(["000001", "000002"]);
     assert_eq!(scan(1), "old from current");
+    assert!(cluster.ok(&["findings"]).contains("/0  packages: old"));
     wait_for_metric(r#"comparisons_total{dataset="packages",result="version_skew"} 1"#);
     let log = fs::read_to_string(cluster.data().join("logs/scan-worker.log")).unwrap();
     let key = Digest::of(FILES[1].as_bytes()).to_string();
@@ -74,8 +75,9 @@ fn candidate_is_compared_and_then_answers_without_a_restart() {
     fs::write(&file, "packages: {compare: 100, live: 100}").unwrap();
     wait_for_metric(r#"percent{dataset="packages",setting="live"} 100.0"#);
     assert_eq!(scan(2), "new from candidate");
-    wait_for_metric(r#"comparisons_total{dataset="packages",result="version_skew"} 2"#);
+    // A live candidate is a new version of the dataset.
+    eventually("the earlier files follow", || findings(&cluster).iter().all(|(_, rule, _)| rule == "new"));
     wait_for_metric(r#"comparisons_total{dataset="packages",result="different_value"} 0"#);
     let text = cluster.ok(&["findings"]);
-    assert!(text.contains("/0  packages: old") && text.contains("/2  packages (candidate): new"), "{text}");
+    assert!(text.contains("/0  packages (candidate): new") && text.contains("/2  packages (candidate): new"), "{text}");
 }

@@ -1,6 +1,15 @@
 //! A cluster with the corpus `files`, its datasets, a receiver of alerts, and a record of the files that were opened.
 
-use std::{collections::BTreeSet, fs, mem::MaybeUninit, ops::Deref, os::fd::OwnedFd, path::PathBuf, process::Command};
+use std::{
+    collections::BTreeSet,
+    fs,
+    mem::{self, MaybeUninit},
+    ops::Deref,
+    os::fd::OwnedFd,
+    path::PathBuf,
+    process::Command,
+    time::{Duration, SystemTime},
+};
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use md5::{Digest as _, Md5};
@@ -19,12 +28,18 @@ use crate::{
 
 /// Number of keys that match no file. Versions have them so that withdrawing a few files is no key loss.
 const PADDING_KEYS: usize = 40;
+/// The age at which a listing hashes a new file again, to notice writes through a memory map.
+const REHASH_AGE: Duration = Duration::from_secs(40);
+/// Upper bound for the time until that listing runs.
+const LISTING_DELAY: Duration = Duration::from_secs(15);
 
 pub(super) struct Fixture {
     pub(super) cluster: Cluster,
     pub(super) receiver: Receiver,
     /// Watches the corpus's directory. The kernel's record does not depend on what the worker counts.
     inotify: OwnedFd,
+    /// The time of the last call of [`Self::take_read_files`].
+    reads_taken_at: SystemTime,
     /// The IDs of the alerts that [`Self::expect`] has seen.
     seen_alerts: BTreeSet<String>,
     datasets: BTreeSet<String>,
@@ -56,7 +71,14 @@ impl Fixture {
         let dir = cluster.write_dir("files", files);
         let inotify = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
         inotify::add_watch(&inotify, dir, WatchFlags::OPEN).unwrap();
-        Self { cluster, receiver: Receiver::start(), inotify, seen_alerts: BTreeSet::new(), datasets: BTreeSet::new() }
+        Self {
+            cluster,
+            receiver: Receiver::start(),
+            inotify,
+            reads_taken_at: SystemTime::now(),
+            seen_alerts: BTreeSet::new(),
+            datasets: BTreeSet::new(),
+        }
     }
 
     /// Starts the cluster, which serves the datasets that have been built, and adds the corpus with `options`.
@@ -190,7 +212,20 @@ impl Fixture {
     }
 
     /// Returns the names of the files that were opened since the last call.
-    pub(super) fn take_read_files(&self) -> BTreeSet<String> {
+    ///
+    /// Omits the files that have reached [`REHASH_AGE`] meanwhile, unless they are `expected`.
+    pub(super) fn take_read_files(&mut self, expected: &[&str]) -> Vec<String> {
+        let opened = self.take_opened_files();
+        let now = SystemTime::now();
+        let period = mem::replace(&mut self.reads_taken_at, now) - LISTING_DELAY..now;
+        let is_rehashed = |name: &str| {
+            let modified = fs::metadata(self.path("files").join(name)).and_then(|metadata| metadata.modified());
+            modified.is_ok_and(|modified| period.contains(&(modified + REHASH_AGE)))
+        };
+        opened.into_iter().filter(|name| expected.contains(&name.as_str()) || !is_rehashed(name)).collect()
+    }
+
+    fn take_opened_files(&self) -> BTreeSet<String> {
         let mut buffer = [MaybeUninit::uninit(); 4096];
         let mut events = inotify::Reader::new(&self.inotify, &mut buffer);
         let mut names = BTreeSet::new();
@@ -225,7 +260,7 @@ impl Fixture {
     #[track_caller]
     pub(super) fn expect_now(&mut self, expected: &Expected<'_>) {
         assert_eq!(self.findings(), expected.findings, "findings");
-        assert_eq!(Vec::from_iter(self.take_read_files()), expected.read, "files that were read");
+        assert_eq!(self.take_read_files(expected.read), expected.read, "files that were read");
 
         // The events of ended findings become due a moment after their results.
         eventually(&format!("the alerts {:?} arrive", expected.alerts), || {
@@ -243,7 +278,7 @@ impl Fixture {
         self.catch_up();
         assert_eq!(self.findings(), findings);
         self.wait_for_deliveries();
-        self.take_read_files();
+        self.take_read_files(&[]);
         self.seen_alerts = self.receiver.values("/hook", "/id");
         assert_eq!(self.seen_alerts.len(), findings.len());
     }

@@ -75,6 +75,21 @@ fn new_version_and_rollback_read_only_the_files_whose_values_changed() {
 }
 
 #[test]
+fn lost_record_of_values_makes_the_next_version_read_its_whole_segment() {
+    let (mut fixture, _) = hunt_programs();
+    for entry in fs::read_dir(fixture.cluster.data().join("objects/findings/default/team/v1/files")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_some_and(|extension| extension == "values") {
+            fs::remove_file(path).unwrap();
+        }
+    }
+
+    let second = publish_second_version(&mut fixture);
+    fixture.wait_for_version("known", &second);
+    fixture.expect(&Expected { read: &PROGRAMS.map(|(name, _)| name), ..SECOND_VERSION });
+}
+
+#[test]
 fn bad_set_finds_old_files_and_members_by_any_hash_without_a_rule() {
     let files = [("a", "first"), ("b", "second"), ("c", "third"), ("empty", ""), ("unlisted", "fourth")];
     let mut fixture = Fixture::new(&files);

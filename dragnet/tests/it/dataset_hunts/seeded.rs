@@ -146,11 +146,11 @@ impl World {
     /// Fails if an earlier step or garbage collection has lost the record of a segment's values.
     fn check_that_only_changed_files_are_read(&mut self) {
         self.fixture.ok("cluster gc --older-than 1ms");
-        self.fixture.take_read_files();
+        self.fixture.take_read_files(&[]);
         let before: Vec<_> = (0..CONTENTS).map(|content| self.values(content)).collect();
         self.change_dataset();
         self.check();
-        let mut unchanged = self.fixture.take_read_files();
+        let mut unchanged = BTreeSet::from_iter(self.fixture.take_read_files(&[]));
         for (name, &content) in &self.contents {
             if self.values(content) != before[content] {
                 unchanged.remove(stored_name(name));
@@ -159,14 +159,16 @@ impl World {
         assert!(unchanged.is_empty(), "{unchanged:?} were read, but have the same values");
     }
 
-    fn check_that_a_full_rescan_changes_nothing(&self) {
+    fn check_that_a_full_rescan_changes_nothing(&mut self) {
         let before = self.fixture.findings();
+        self.fixture.take_read_files(&[]);
         self.fixture.ok("hunt rescan team");
         self.fixture.ok("hunt rescan known-bad");
         self.fixture.catch_up();
         assert_eq!(self.fixture.findings(), before);
-        let stored: BTreeSet<_> = self.contents.keys().map(|name| stored_name(name).to_owned()).collect();
-        assert_eq!(self.fixture.take_read_files(), stored);
+        let stored: BTreeSet<_> = self.contents.keys().map(|name| stored_name(name)).collect();
+        let stored = Vec::from_iter(stored);
+        assert_eq!(self.fixture.take_read_files(&stored), stored);
     }
 
     /// Publishes a version of one set or rolls it back. Half of the time, waits until the leader has recorded that.

@@ -266,8 +266,8 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(corpus.spec(), spec);
-        // The settings for containers and large files are fields of `archives`.
-        let fields = format!("{:#?}", CorpusSpec::default()).matches(": ").count() + 2;
+        // The settings for containers and large files are fields of `archives`. The roles are part of `datasets`.
+        let fields = format!("{:#?}", CorpusSpec::default()).matches(": ").count() + 2 - 1;
         assert_eq!((values(&spec).len(), changes(&default, &spec).len()), (fields, fields - 1));
     }
 
@@ -281,6 +281,7 @@ mod tests {
         let expected = [
             "max_container_bytes",
             "scan_large_files",
+            "datasets",
             "archives",
             "events",
             "index",
@@ -302,13 +303,13 @@ mod tests {
             read_budget: Some(types::ReadBudget::Bytes(7)),
             host_pattern: Some("{host}".parse().unwrap()),
             gating_rulesets: vec!["gate".parse().unwrap()],
-            dataset_roles: [("packages".parse().unwrap(), types::DatasetRole::Bad)].into(),
             ..CorpusSpec::new(String::new())
         };
         let before = CorpusSpec {
             max_file_bytes: 1,
             listing_interval_ms: 100,
             datasets: vec!["packages".parse().unwrap()],
+            dataset_roles: [("packages".parse().unwrap(), types::DatasetRole::Bad)].into(),
             include: vec!["*.exe".to_owned()],
             exclude: vec!["*.tmp".to_owned()],
             ..kept.clone()

@@ -125,7 +125,8 @@ fn events_are_compared_with_catalogs_and_newer_segments() {
     fs::remove_file(fixture.path("files/a.001")).unwrap();
     eventually("the changes are stored", || stored(&fixture) == [42, 2]);
 
-    fs::remove_dir_all(fixture.path("objects/catalogs")).unwrap();
+    // The removal fails while a worker adds a catalog.
+    eventually("the catalogs are removed", || fs::remove_dir_all(fixture.path("objects/catalogs")).is_ok());
     ["files/a/000", "files/a/004", "files/new"].into_iter().for_each(touch);
     put("files/é 003");
     eventually("only the changed file is stored", || stored(&fixture) == [43, 3]);

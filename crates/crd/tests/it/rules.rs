@@ -442,6 +442,8 @@ fn invalid_datasets_corpora_and_rulesets_are_rejected() {
     assert_rejects::<Corpus>(&corpus, &json!({ "url": "file:///var/run/secrets" }), "url must be s3://bucket/prefix");
     assert_rejects::<Corpus>(&corpus, &json!({ "listingInterval": "0s" }), "between 1s and 720h");
     assert_rejects::<Corpus>(&corpus, &json!({ "maxFileSize": "0" }), "maxFileSize must be");
+    let declared = merged(&corpus, &json!({ "datasets": ["nsrl:good", "bazaar:bad", "packages"] }));
+    assert_rejects::<Corpus>(&declared, &json!({ "datasets": ["nsrl:known"] }), "must be NAME, NAME:good or NAME:bad");
     let budgeted = merged(&corpus, &json!({ "readBudget": "500Gi" }));
     assert_rejects::<Corpus>(&budgeted, &json!({ "readBudget": "101%" }), "readBudget must be a size");
     let with_hosts = merged(&corpus, &json!({ "hostPattern": "{host}/" }));

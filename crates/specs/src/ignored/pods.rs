@@ -85,7 +85,13 @@ const SCAN_WORKER: Program = Program {
 const KV_SERVER: Program = Program {
     pods: "spec.pods",
     storage: "spec.versions",
-    variables: &["POD_NAME", "POD_INDEX", "DRAGNET_KV_DESIRED_FILE", "DRAGNET_KV_SERVER_NAME"],
+    variables: &[
+        "POD_NAME",
+        "POD_INDEX",
+        "DRAGNET_BUILD_ALLOW_KEY_LOSS",
+        "DRAGNET_KV_DESIRED_FILE",
+        "DRAGNET_KV_SERVER_NAME",
+    ],
     optional_variables: &[],
     volumes: &["data", "admin", "source-storage", "topology", "work"],
 };

@@ -123,7 +123,7 @@ async fn set_up(cluster: &Arc<Cluster>) {
     MEMBERS.into_iter().for_each(|member| cluster.start(member, |process| process.format.set(NEWEST_FORMAT)));
     while cluster.with_state(State::format) < NEWEST_FORMAT {
         Runtime::sleep(POLL_INTERVAL).await;
-        cluster.propose(Command::EnableFormat15).await;
+        cluster.propose(Command::enabling(NEWEST_FORMAT).expect("a command enables the newest format")).await;
     }
     for (tenant, name) in CORPORA {
         let url = format!("file:///{tenant}/{name}");

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use types::{CorpusId, CorpusSpec, DatasetRole, DatasetRoles, Digest, Name, RulesetId, Tenant};
 
 use crate::{
-    leader::served_datasets::{Delay, Served, ServedDatasets},
+    leader::served_datasets::{Served, ServedDatasets},
     maintenance::dataset_checks::Variables,
     metrics::WorkerFeature,
     node::Node,
@@ -161,7 +161,7 @@ fn last_change(state: &State, id: CorpusId, corpus: &Corpus) -> Option<v1::Datas
 
 /// Sets [`v1::Hunt::dataset_check`], and flags the hunts that wait for newer workers. The views must come from `state`.
 pub(super) fn describe_hunts(node: &Node, state: &State, hunts: &mut [v1::Hunt]) {
-    let mut delays: BTreeMap<CorpusId, Option<Delay>> = BTreeMap::new();
+    let mut by_corpus: BTreeMap<CorpusId, ServedDatasets> = BTreeMap::new();
     for hunt in hunts {
         let is_active = matches!(hunt.state(), v1::HuntState::Running | v1::HuntState::CaughtUp);
         let id = CorpusId(hunt.corpus_id);
@@ -180,10 +180,18 @@ pub(super) fn describe_hunts(node: &Node, state: &State, hunts: &mut [v1::Hunt])
             ..Default::default()
         };
         let tenant = &corpus.key.tenant;
+        let served = by_corpus.entry(id).or_insert_with(|| node.dataset_warnings.served(tenant, &corpus.spec.datasets));
+        // Finding the segments that a version affects can take a minute, and the state marks none until then.
+        if may_use_variables && served.has_unrecorded_change(|name| corpus.datasets.version(name)) {
+            check.unchecked_files = check.unchecked_files.max(hunt.stored_files.saturating_sub(hunt.pending_files));
+            if check.unchecked_files > 0 && hunt.state() == v1::HuntState::CaughtUp {
+                hunt.set_state(v1::HuntState::Running);
+                hunt.caught_up_at_ms = None;
+            }
+        }
         if is_active
             && may_use_variables
-            && let Some(delay) =
-                delays.entry(id).or_insert_with(|| node.dataset_warnings.served(tenant, &corpus.spec.datasets).delay())
+            && let Some(delay) = served.delay()
             // A key loss needs attention even if all results rest on the recorded version.
             && (check.unchecked_files > 0 || delay.reason == CheckDelay::KeyLoss)
         {

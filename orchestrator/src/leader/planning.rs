@@ -377,7 +377,9 @@ impl Planning {
         let awaits_datasets = state.lease(lease).is_some_and(|it| {
             matches!(it.work, Work::Scan { .. }) && self.planner.awaits_datasets(state, it.session, it.work.corpus())
         });
-        awaits_datasets || self.planner.lacks_engine_for(state, lease) || self.planner.lacks_formats_for(state, lease)
+        awaits_datasets
+            || self.planner.lacks_engine_for(state, lease)
+            || self.planner.lacks_formats_for(state, lease)
             || self.planner.lacks_values_for(state, lease)
     }
 

@@ -116,6 +116,14 @@ pub(crate) struct Delay {
 }
 
 impl ServedDatasets {
+    /// Returns whether the workers agree on a version that is about to replace the `recorded` one of its dataset.
+    pub(crate) fn has_unrecorded_change<'a>(&self, recorded: impl Fn(&Name) -> Option<&'a str>) -> bool {
+        let is_changed = |served: &Served| {
+            served.version_to_record().zip(recorded(&served.name)).is_some_and(|(new, old)| new != old)
+        };
+        self.datasets.iter().any(is_changed)
+    }
+
     /// Returns the most important reason why checks must wait. Without workers there is none, because only pending
     /// checks start a pool that is scaled to zero.
     pub(crate) fn delay(&self) -> Option<Delay> {
@@ -178,6 +186,18 @@ mod tests {
         let confirmed = report("2");
         let cut = v1::ServedDataset { key_loss: Some(v1::KeyLoss { previous_keys: 20_025, keys: 50 }), ..report("2") };
         assert_eq!(outcome(&[(Some(&cut), true), (Some(&confirmed), true)]), (None, Some(CheckDelay::KeyLoss)));
+    }
+
+    #[test]
+    fn change_is_unrecorded_only_if_it_will_replace_a_recorded_version() {
+        let is_unrecorded = |report: v1::ServedDataset, recorded: Option<&str>| {
+            let served = Served::new("nsrl".parse().unwrap(), &[WorkerView { report: Some(&report), is_up: true }]);
+            ServedDatasets { workers: Workers::Capable, datasets: vec![served] }.has_unrecorded_change(|_| recorded)
+        };
+        let by_recorded = [Some("1"), Some("2"), None].map(|recorded| is_unrecorded(report("2"), recorded));
+        assert_eq!(by_recorded, [true, false, false]);
+        let cut = v1::ServedDataset { key_loss: Some(v1::KeyLoss { previous_keys: 9, keys: 1 }), ..report("2") };
+        assert!(!is_unrecorded(cut, Some("1")));
     }
 
     #[test]

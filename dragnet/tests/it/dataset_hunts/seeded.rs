@@ -265,7 +265,7 @@ impl World {
             let segments = self.fixture.corpus()["segments"].as_u64().unwrap();
             if segments != before {
                 self.add_file();
-                if segments % 7 == 0 {
+                if segments.is_multiple_of(7) {
                     self.change_dataset();
                 }
             }

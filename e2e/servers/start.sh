@@ -205,7 +205,7 @@ start_keycloak() {
     spawn "$tools/keycloak/bin/kc.sh" start-dev --http-host "$host" --http-port "$port" --hostname "http://$host:$port" \
         --cache local --db-url 'jdbc:h2:mem:kc;NON_KEYWORDS=VALUE;DB_CLOSE_DELAY=-1' --import-realm
     echo dummy-secret >client-secret
-    # The example of docs/operations/identity-providers.md.
+    # The example of docs/reference/identity-providers.md.
     cat >oidc.yaml <<END
 issuer: $issuer
 client_id: dragnet

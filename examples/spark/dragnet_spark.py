@@ -4,7 +4,7 @@
 `write_source` only writes the partitioned source, for a BatchDataset or another batch runner to build from.
 
 Copy this file next to your job. It needs only PySpark, and executors do not need a copy.
-See docs/guides/spark.md in the Dragnet repository.
+See docs/key-value/spark.md in the Dragnet repository.
 """
 
 import binascii

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Output and exit codes match those of `yara`, including for usage errors, so existing scripts keep working.
-//! docs/guides/yara-compatibility.md lists the differences.
+//! docs/reference/yara-compatibility.md lists the differences.
 
 mod args;
 mod check;

@@ -1,4 +1,4 @@
-//! Copies an image with skopeo and scans it, as `docs/guides/archives.md` describes.
+//! Copies an image with skopeo and scans it, as `docs/reference/archives.md` describes.
 
 use std::{
     env, fs,
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::cluster::{PROGRAM, stderr, stdout};
 
-const PAGE: &str = "../docs/guides/archives.md";
+const PAGE: &str = "../docs/reference/archives.md";
 /// The image in the guide, which the tests replace with a local one.
 const SOURCE: &str = "docker://registry.example.com/shop:1.4";
 

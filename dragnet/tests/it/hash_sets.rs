@@ -111,7 +111,7 @@ fn the_guides_commands_build_each_source() {
     fixture.write("hashes.txt", format!("{hash}\n{hash}\n"));
     fixture.shell("mkdir image; printf one > image/a; printf one > image/b");
 
-    let page = fs::read_to_string(package_path("../docs/guides/datasets.md")).unwrap();
+    let page = fs::read_to_string(package_path("../docs/key-value/datasets.md")).unwrap();
     let (_, section) = page.split_once("### Hash sets").unwrap();
     let commands = section.split_once("```sh\n").unwrap().1.split_once("```").unwrap().0;
     fixture.shell(&commands.replace("/srv/datasets", fixture.dir.path().to_str().unwrap()));

@@ -11,7 +11,7 @@ from contextlib import ExitStack
 import yaml
 from support import REPOSITORY, dataset
 
-GUIDE = REPOSITORY / "docs/guides/spark.md"
+GUIDE = REPOSITORY / "docs/key-value/spark.md"
 TIMEOUT_SECONDS = 60
 
 

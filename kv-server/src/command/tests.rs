@@ -51,7 +51,7 @@ fn write_commands_are_refused() {
 
 #[test]
 fn docs_list_every_served_command() {
-    let docs = std::fs::read_to_string(testkit::package_path("../docs/reference/redis-compatibility.md")).unwrap();
+    let docs = std::fs::read_to_string(testkit::package_path("../docs/key-value/redis-compatibility.md")).unwrap();
     let (_, table) = docs.split_once("\n| for | commands |\n").unwrap();
     let (table, _) = table.split_once("\n\n").unwrap();
     let mut documented: Vec<String> =

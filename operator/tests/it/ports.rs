@@ -1,4 +1,4 @@
-//! Checks the port table of `docs/operations/network-security.md` against real processes, for all ports except the
+//! Checks the port table of `docs/reference/network-security.md` against real processes, for all ports except the
 //! members' gRPC port.
 
 use std::{
@@ -86,8 +86,8 @@ fn documentation_has_the_port_table() {
         format!("| {port} | {documented_port} | {} | {} |\n", requests.join(", "), audience.description())
     });
     let table: String = rows.collect();
-    let page = std::fs::read_to_string(testkit::package_path("../docs/operations/network-security.md")).unwrap();
-    assert!(page.contains(&table), "docs/operations/network-security.md lacks this table:\n{table}");
+    let page = std::fs::read_to_string(testkit::package_path("../docs/reference/network-security.md")).unwrap();
+    assert!(page.contains(&table), "docs/reference/network-security.md lacks this table:\n{table}");
 }
 
 fn start(name: &str, arguments: &[String], variables: &[(&str, &str)]) -> Process {

@@ -117,7 +117,7 @@ mod tests {
 
     use super::*;
 
-    const GUIDE: &str = "../../docs/guides/archives.md";
+    const GUIDE: &str = "../../docs/reference/archives.md";
     const START: &str = "<!-- Generated from crates/archive/src/format/table.rs. -->\n";
     const END: &str = "<!-- End of the generated lists. -->\n";
     const LINE_BYTES: usize = 120;

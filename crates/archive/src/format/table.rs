@@ -1,4 +1,4 @@
-//! The table of all container formats. The lists in `docs/guides/archives.md` are generated from it.
+//! The table of all container formats. The lists in `docs/reference/archives.md` are generated from it.
 //!
 //! Programs, media and fonts are not containers. To keep ordinary files from matching, a signature must be long or
 //! contain bytes that are rare in text.

@@ -1,4 +1,4 @@
-//! Checks the conversion of each Parquet type against the table in docs/reference/dataset-sources.md.
+//! Checks the conversion of each Parquet type against the table in docs/key-value/dataset-sources.md.
 
 use std::{
     fs::File,
@@ -18,7 +18,7 @@ use parquet::{
 
 use crate::fixture::{Fixture, build_config, records, run};
 
-const DOCS: &str = "../../docs/reference/dataset-sources.md";
+const DOCS: &str = "../../docs/key-value/dataset-sources.md";
 
 /// One leaf of the column `column`: its values in the only row, with any definition and repetition levels.
 enum Leaf {

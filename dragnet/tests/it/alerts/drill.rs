@@ -1,4 +1,4 @@
-//! Tests the restore drill of `docs/operations/restore-drill.md`: a backup is restored in another namespace, on a copy
+//! Tests the restore drill of `docs/reference/restore-drill.md`: a backup is restored in another namespace, on a copy
 //! of the object storage.
 
 use std::{path::Path, process::Command};

@@ -1,4 +1,4 @@
-//! Runs the migration in `docs/guides/dark-reads.md`, and checks the output that the guide shows.
+//! Runs the migration in `docs/key-value/dark-reads.md`, and checks the output that the guide shows.
 
 use std::{
     env, fs,
@@ -13,7 +13,7 @@ use testkit::{Process, free_port};
 
 use crate::cluster::{PROGRAM, eventually, stderr, stdout};
 
-const PAGE: &str = "../docs/guides/dark-reads.md";
+const PAGE: &str = "../docs/key-value/dark-reads.md";
 const SECTION: &str = "## Migrate from Redis to kv-server";
 /// The ports in the guide, which the test replaces with free ones.
 const PORTS: [&str; 5] = ["7379", "7380", "7381", "9380", "9381"];

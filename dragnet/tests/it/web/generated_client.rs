@@ -1,4 +1,4 @@
-//! Generates the Python client of `docs/guides/http-api.md` from a running server, and runs the guide's program with it.
+//! Generates the Python client of `docs/reference/http-api.md` from a running server, and runs its program.
 
 use std::{
     env, fs,
@@ -9,7 +9,7 @@ use std::{
 use super::Web;
 use crate::cluster::{PROGRAM, stderr, stdout};
 
-const PAGE: &str = "../docs/guides/http-api.md";
+const PAGE: &str = "../docs/reference/http-api.md";
 const SECTION: &str = "## Generate a Python client\n";
 /// The address in the guide, which the test replaces with that of its own server.
 const URL: &str = "http://127.0.0.1:7680";

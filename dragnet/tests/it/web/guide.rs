@@ -1,11 +1,11 @@
-//! Runs the examples in `docs/guides/http-api.md`, and checks the output that the guide shows.
+//! Runs the examples in `docs/reference/http-api.md`, and checks the output that the guide shows.
 
 use std::{env, fs, path::Path, process::Command};
 
 use super::Web;
 use crate::cluster::{PROGRAM, stderr, stdout};
 
-const PAGE: &str = "../docs/guides/http-api.md";
+const PAGE: &str = "../docs/reference/http-api.md";
 /// The address in the guide, which the test replaces with that of its own server.
 const URL: &str = "http://127.0.0.1:7680";
 

@@ -35,7 +35,7 @@ struct Difference {
     ignore: Ignore,
 }
 
-/// The known differences from 4.5.5, which `dragnet yara` follows. `docs/guides/yara-compatibility.md` has them too.
+/// The known differences from 4.5.5, which `dragnet yara` follows. `docs/reference/yara-compatibility.md` has them too.
 const DIFFERENCES: &[Difference] = &[
     // A fast scan still finds every match of the patterns in a set, such as `any of them`.
     Difference { versions: [4, 4, 0]..[4, 5, 5], options: &["-wfs"], ignore: Ignore::Matches },

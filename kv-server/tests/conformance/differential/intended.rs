@@ -122,7 +122,7 @@ fn sorted(reply: &Reply) -> Vec<String> {
 }
 
 /// A size limit that kv-server has and Redis does not. The parent module tests each on both servers, and
-/// `docs/reference/redis-compatibility.md` lists each by name.
+/// `docs/key-value/redis-compatibility.md` lists each by name.
 pub(crate) struct Limit {
     pub(crate) name: &'static str,
     /// Requests to send in order. The last one exceeds the limit.

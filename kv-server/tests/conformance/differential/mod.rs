@@ -154,7 +154,7 @@ fn assert_limit(limit: &intended::Limit, redis: u16, ours: u16) {
 
 #[test]
 fn docs_list_every_limit() {
-    let docs = fs::read_to_string(testkit::package_path("../docs/reference/redis-compatibility.md")).unwrap();
+    let docs = fs::read_to_string(testkit::package_path("../docs/key-value/redis-compatibility.md")).unwrap();
     for limit in intended::LIMITS.iter().chain([&intended::KEYS_LIMIT]) {
         assert!(docs.contains(&format!("\n| {} |", limit.name)), "{}", limit.name);
     }

@@ -1,5 +1,5 @@
 //! The known differences between Redis 7.0, which kv-server follows, and later releases of Redis and Valkey.
-//! `docs/reference/redis-compatibility.md` summarizes them.
+//! `docs/key-value/redis-compatibility.md` summarizes them.
 
 use super::generate::{Conversation, Request, is_write};
 use crate::wire::{Connection, Reply};

@@ -1,4 +1,4 @@
-//! Runs the MinIO example of `docs/guides/applications.md`, with other ports and a smaller cluster.
+//! Runs the MinIO example of `docs/reference/applications.md`, with other ports and a smaller cluster.
 
 use std::{
     env, fs,
@@ -42,7 +42,7 @@ impl Terminal {
 
     /// Returns the example's shell blocks.
     fn example(&self) -> Vec<String> {
-        let page = fs::read_to_string(package_path("../docs/guides/applications.md")).unwrap();
+        let page = fs::read_to_string(package_path("../docs/reference/applications.md")).unwrap();
         let section = page.split_once("### Example with MinIO").unwrap().1.split("\n##").next().unwrap();
         let (port, web_port) = (self.cluster_port, free_port());
         let up = format!("exec dragnet up --json --orchestrators 1 --scanners 1 --port {port} --web-port {web_port}\n");

@@ -8,8 +8,9 @@ spec:
     url: s3://my-bucket/dragnet
     region: us-east-1 # outside AWS, add `endpoint`
     credentialsSecret: {name: bucket}
-  backup: {url: "s3://my-bucket/backups", interval: 1h}
+  backup: {url: "s3://my-bucket/backups", interval: 15m, keep: 288} # 3 days
   bootstrap: {policy: RestoreOrEmpty} # after a disaster, restores the newest backup
+  forgetAfter: 30d # retention of old ruleset versions, and of the results of deleted files
 ---
 apiVersion: dragnet.dev/v1alpha1
 kind: ScanWorker

@@ -12,6 +12,7 @@ mod notes;
 mod permissions;
 mod pods;
 mod policies;
+mod production;
 mod prometheus;
 mod quickstart;
 mod release;

@@ -41,6 +41,9 @@ fn manifest_is_short_and_valid() {
     let objects = documents(&text).unwrap();
     assert_eq!(objects[0].0["spec"]["storage"]["credentialsSecret"]["name"], "bucket");
     assert_eq!(objects[0].0["spec"]["bootstrap"]["policy"], "RestoreOrEmpty");
+    assert_eq!(objects[0].0["spec"]["backup"]["interval"], "15m");
+    assert_eq!(objects[0].0["spec"]["backup"]["keep"], 3 * 24 * 4);
+    assert_eq!(objects[0].0["spec"]["forgetAfter"], "30d");
     let kinds: Vec<&str> = objects.iter().map(|object| object.kind()).collect();
     assert_eq!(kinds, ["Orchestrator", "ScanWorker", "Corpus", "YaraRuleset"]);
     for object in &objects {

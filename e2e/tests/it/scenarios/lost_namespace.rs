@@ -129,7 +129,7 @@ fn check_decisions(ctx: &TestContext<'_>, last_round: u64) -> Result<()> {
 }
 
 /// Takes a backup, and returns its URL.
-fn back_up(ctx: &TestContext<'_>, round: u64) -> Result<String> {
+pub(super) fn back_up(ctx: &TestContext<'_>, round: u64) -> Result<String> {
     let request = round.to_string();
     let annotation = json!({ "metadata": { "annotations": { "dragnet.dev/backup": request } } });
     ctx.kubectl().patch("orchestrator", CLUSTER, &annotation)?;

@@ -17,7 +17,7 @@ use client::{
     triage::{Decision, TriageChanges, TriageState},
 };
 use findings::{Chains, FindingId, HostPatterns, Location, Matcher, Presence, Verdict};
-use types::{Lock as _, Severity};
+use types::{Lock as _, Severity, Timestamp};
 
 use crate::{Entry, HashMap, Rule, run::Key};
 
@@ -133,6 +133,12 @@ impl Triage {
     /// Returns a rule's severity level under the tenant's policy.
     pub fn severity_level(&self, rule: &Rule) -> Option<Severity> {
         self.matcher.severity(&rule.ruleset, &rule.namespace, &rule.name, rule.severity_level)
+    }
+
+    /// Returns each false positive with the time of its decision.
+    pub(crate) fn false_positives(&self) -> impl Iterator<Item = (FindingId, Timestamp)> {
+        let marked = self.decisions.iter().filter(|(_, (state, _))| *state == TriageState::FalsePositive);
+        marked.map(|(id, (_, decision))| (*id, decision.at))
     }
 
     /// Selects the findings that are assigned to one of `assignees`. An empty name selects unassigned findings.

@@ -2,7 +2,7 @@
 //!
 //! The cluster keeps no earlier states, so the caller holds the steps. An undo is an ordinary change back to them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use client::{
     Cluster,
@@ -11,6 +11,7 @@ use client::{
 };
 use findings::FindingId;
 use serde::{Deserialize, Serialize};
+use types::Timestamp;
 
 use crate::Triage;
 
@@ -189,6 +190,23 @@ impl Triage {
         plan
     }
 
+    /// Returns the false positives that were decided after the change with these `steps`, and so outlast its undo.
+    ///
+    /// `selected` has findings that the change named, each with a time just before it.
+    pub fn later_false_positives(&self, steps: &[UndoStep], selected: &[(FindingId, Timestamp)]) -> HashSet<FindingId> {
+        let Some(start) = selected.iter().map(|(_, at)| *at).min() else { return HashSet::new() };
+        let plan = self.plan_undo(steps);
+        // The steps omit the findings that already had the change's values, but one call gives all the same time.
+        let mut own: HashSet<_> = selected.iter().map(|(id, _)| id).collect();
+        own.extend(plan.updates.iter().flat_map(|(_, ids)| ids));
+        for (id, _) in &plan.skipped {
+            own.remove(id);
+        }
+        let own_times: BTreeSet<_> = own.into_iter().filter_map(|id| Some(self.decision(id)?.at)).collect();
+        let later = self.false_positives().filter(|(_, at)| *at >= start && !own_times.contains(at));
+        later.map(|(id, _)| id).collect()
+    }
+
     /// Returns the decision that an undo of `id` must still find before it changes `target`.
     ///
     /// A false positive returns to its own version of a file, although the decision that replaced it has moved on to
@@ -222,10 +240,7 @@ fn values_of(decision: Option<&Decision>) -> (TriageState, &str, &str) {
 #[cfg(test)]
 mod tests {
     use client::triage::TriageChanges;
-    use types::{
-        Timestamp,
-        lifecycle::{Chain, Link, Transition},
-    };
+    use types::lifecycle::{Chain, Link, Transition};
 
     use super::*;
 
@@ -238,14 +253,12 @@ mod tests {
     }
 
     fn decide(triage: &mut Triage, findings: &[u128], state: TriageState, user: &str) {
-        let decision = Decision {
-            state,
-            note: String::new(),
-            user: user.to_owned(),
-            at: Timestamp(1),
-            assignee: String::new(),
-            is_exact: true,
-        };
+        decide_at(triage, findings, state, user, Timestamp(1));
+    }
+
+    fn decide_at(triage: &mut Triage, findings: &[u128], state: TriageState, user: &str, at: Timestamp) {
+        let decision =
+            Decision { state, note: String::new(), user: user.to_owned(), at, assignee: String::new(), is_exact: true };
         let decisions = vec![(decision, findings.iter().copied().map(id).collect())];
         triage.apply(TriageChanges { decisions, ..TriageChanges::default() });
     }
@@ -266,6 +279,24 @@ mod tests {
         assert_eq!(plan.updates, updates);
         assert_eq!(plan.restored, 2);
         assert_eq!(plan.skipped, [(id(4), Some("ada".to_owned())), (id(5), Some("bob".to_owned()))]);
+    }
+
+    #[test]
+    fn later_false_positives_are_neither_earlier_ones_nor_those_of_the_change() {
+        let state = TriageState::FalsePositive;
+        let mut triage = Triage::default();
+        decide(&mut triage, &[1, 2, 3], state, "ada");
+        let mut steps = triage.undo_steps(&[2, 3, 4, 5].map(id), set_state(state));
+        decide_at(&mut triage, &[2, 3, 4, 5], state, "ada", Timestamp(11));
+        triage.set_undo_user(&mut steps);
+        let selected = [(id(2), Timestamp(10))];
+        assert!(triage.later_false_positives(&steps, &selected).is_empty());
+        assert!(triage.later_false_positives(&[], &selected).is_empty());
+
+        decide_at(&mut triage, &[5], state, "bob", Timestamp(12));
+        decide_at(&mut triage, &[6], state, "ada", Timestamp(13));
+        decide_at(&mut triage, &[7], TriageState::Resolved, "ada", Timestamp(14));
+        assert_eq!(triage.later_false_positives(&steps, &selected), HashSet::from([id(5), id(6)]));
     }
 
     /// Records that finding 2 continues finding 1.

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 use bytes::Bytes;
 use findings::{Enrichment, Finding, FindingId, Matcher};
 use objects::{Object, pool};
-use scheduling::{Triage, TriageState};
+use scheduling::{Decision, Triage, TriageState};
 use types::{Digest, FileOrdinal, SegmentOrdinal, Severity, SuppressionId};
 
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Approximate memory of a finding with its matches and metadata.
-const ROW_BYTES: usize = 2048;
+pub(crate) const ROW_BYTES: usize = 2048;
 
 /// A stored file, or a member of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,10 @@ pub struct PlaceFindings {
     pub blocking: u32,
     /// The dataset values of a finding in the content itself.
     pub datasets: Vec<Enrichment>,
+    /// The findings that are kept only because work on them has started. The other fields do not count them.
+    pub kept: Vec<PlaceFinding>,
+    /// The IDs of the started findings, including those that are not listed.
+    started: BTreeSet<u128>,
 }
 
 /// A finding with its triage and the policy's effect on it.
@@ -62,12 +66,35 @@ pub struct PlaceFinding {
 
 impl WantedPlace {
     fn contains(&self, row: &Finding) -> bool {
-        if row.file != self.file.0 || self.file_sha256.is_some_and(|sha256| sha256 != row.sha256) {
+        row.file == self.file.0 && self.has_content_of(row)
+    }
+
+    /// Returns whether a finding's hashes fit this place, whatever its file.
+    pub(crate) fn has_content_of(&self, row: &Finding) -> bool {
+        if self.file_sha256.is_some_and(|sha256| sha256 != row.sha256) {
             return false;
         }
         let Some(wanted) = self.member_sha256 else { return true };
         let Some(member) = &row.member else { return false };
         member.sha256 == wanted || member.inner_archives.iter().any(|archive| archive.sha256 == wanted)
+    }
+}
+
+impl PlaceFinding {
+    fn new(judged: &Judged<'_>) -> Self {
+        let &Judged { row, id, decision, verdict } = judged;
+        Self {
+            id: id.into(),
+            ruleset: row.ruleset.clone(),
+            rule: row.rule.clone(),
+            severity: verdict.severities.level(findings::stated_severity_level(row)),
+            member: row.member.as_ref().map_or_else(Vec::new, |member| member.path.clone()),
+            state: decision.map_or(TriageState::New, |decision| decision.state),
+            note: decision.map_or_else(String::new, |decision| decision.note.clone()),
+            suppression_reason: verdict.suppression.map(|suppression| suppression.reason.to_owned()),
+            suppression_id: verdict.suppression.and_then(|suppression| suppression.id),
+            is_blocking: judged.is_blocking(),
+        }
     }
 }
 
@@ -93,6 +120,7 @@ impl PlaceFindings {
     /// Adds the findings of another hunt.
     pub(crate) fn merge(&mut self, other: Self, max_findings: usize) {
         self.listed.extend(other.listed);
+        self.started.extend(other.started);
         self.total = self.total.saturating_add(other.total);
         self.blocking = self.blocking.saturating_add(other.blocking);
         if self.datasets.is_empty() {
@@ -101,8 +129,18 @@ impl PlaceFindings {
         self.keep_first(max_findings);
     }
 
+    /// Adds a pinned finding, unless the results have it. Call this after all hunts are merged.
+    pub(crate) fn add_kept(&mut self, place: &WantedPlace, judged: &Judged<'_>) {
+        if self.kept.len() < place.max_findings && self.started.insert(judged.id) {
+            self.kept.push(PlaceFinding::new(judged));
+        }
+    }
+
     fn add(&mut self, place: &WantedPlace, judged: &Judged<'_>) {
-        let &Judged { row, id, decision, verdict } = judged;
+        let &Judged { row, id, decision, .. } = judged;
+        if decision.is_some_and(Decision::is_started) {
+            self.started.insert(id);
+        }
         self.total = self.total.saturating_add(1);
         self.blocking = self.blocking.saturating_add(judged.is_blocking().into());
         // A finding in a member has the member's dataset values, not the archive's.
@@ -110,18 +148,7 @@ impl PlaceFindings {
         if place.with_datasets && is_own && self.datasets.is_empty() {
             self.datasets.clone_from(&row.enrichment);
         }
-        self.listed.push(PlaceFinding {
-            id: id.into(),
-            ruleset: row.ruleset.clone(),
-            rule: row.rule.clone(),
-            severity: verdict.severities.level(findings::stated_severity_level(row)),
-            member: row.member.as_ref().map_or_else(Vec::new, |member| member.path.clone()),
-            state: decision.map_or(TriageState::New, |decision| decision.state),
-            note: decision.map_or_else(String::new, |decision| decision.note.clone()),
-            suppression_reason: verdict.suppression.map(|suppression| suppression.reason.to_owned()),
-            suppression_id: verdict.suppression.and_then(|suppression| suppression.id),
-            is_blocking: judged.is_blocking(),
-        });
+        self.listed.push(PlaceFinding::new(judged));
         // An archive can have any number of findings, so the list is cut while it grows.
         if self.listed.len() > 2 * place.max_findings {
             self.keep_first(place.max_findings);

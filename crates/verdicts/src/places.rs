@@ -1,15 +1,18 @@
 //! Evaluates every hunt for single places, whether or not the corpus is gated.
 //!
-//! Unlike a verdict, the result never falls back on a recorded one. It reads only the findings of the places' segments.
+//! Unlike a verdict, the result never falls back on a recorded one. It reads only the objects of the places' segments.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, slice, sync::Arc};
 
-use findings::Matcher;
+use findings::{Finding, Matcher};
 use scheduling::{Gate, GatingHunt};
 use store::Store;
 use types::{Cause, Decision, ScanFacts, SegmentOrdinal};
 
-use crate::{Delay, HuntOutcome, PlaceFindings, ReadError, WantedPlace, download::Source, evaluation::lacks_rules};
+use crate::{
+    Delay, HuntOutcome, PlaceFindings, ReadError, SegmentFiles, WantedPlace, assessment::judge, download::Source,
+    evaluation::lacks_rules,
+};
 
 const LOST_FINDINGS: &str = "the findings of its segment are lost; see `dragnet status`";
 const RULE_FAILED: &str = "a rule failed on it";
@@ -33,13 +36,15 @@ struct Partial {
     findings: PlaceFindings,
 }
 
-/// Returns the result for each of the `places`, which must be in the live `segment`.
+/// Returns the result for each of the `places`, which must be in the live `segment`. `kept` has the pinned
+/// findings that may belong to them.
 pub(crate) async fn evaluate(
     store: &Store,
     gate: &Gate,
     matcher: &Arc<Matcher>,
     segment: SegmentOrdinal,
     places: &[WantedPlace],
+    kept: &[Finding],
 ) -> Result<Vec<PlaceResult>, ReadError> {
     let mut partials = vec![Partial::default(); places.len()];
     for hunt in &gate.hunts {
@@ -53,6 +58,18 @@ pub(crate) async fn evaluate(
             }
             partial.hunts.push(outcome);
             partial.findings.merge(findings, place.max_findings);
+        }
+    }
+    // Only the manifest tells copies apart, and most places need not read it.
+    if kept.iter().any(|row| places.iter().any(|place| place.has_content_of(row))) {
+        let files = Box::pin(SegmentFiles::read(store, &gate.corpus, segment)).await?;
+        for (partial, place) in partials.iter_mut().zip(places) {
+            let Some(file) = files.get(place.file) else { continue };
+            for row in kept.iter().filter(|row| row.key == file.key && place.has_content_of(row)) {
+                for judged in judge(slice::from_ref(row), matcher, gate.triage.as_deref()) {
+                    partial.findings.add_kept(place, &judged);
+                }
+            }
         }
     }
     let finish = |(partial, place): (Partial, &WantedPlace)| PlaceResult {

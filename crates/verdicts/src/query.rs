@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use findings::Matcher;
+use findings::{Finding, Matcher};
 use scheduling::{Corpus, Gate};
 use service::budget::{self, MIB};
 use store::{Store, opaque_etag};
@@ -16,7 +16,7 @@ use types::{
 };
 
 use crate::{
-    FileVersion, PlaceResult, ReadError, WantedPlace,
+    FileVersion, KeptObjects, PlaceResult, ReadError, WantedPlace,
     assessment::{self, Assessment},
     evaluation::Evaluation,
     explanation::Facts,
@@ -146,16 +146,22 @@ impl Queries {
         Ok(answer)
     }
 
+    /// Reads the pinned findings that [`Self::explain`] needs, once for all segments of the gate's corpus.
+    pub async fn read_kept(&self, gate: &Gate, objects: &KeptObjects) -> Result<Vec<Finding>, ReadError> {
+        objects.read(&self.store, gate).await
+    }
+
     /// Returns the results of the gate's hunts for some `places`, which must be files of the live `segment`.
     pub async fn explain(
         &self,
         gate: &Gate,
         segment: SegmentOrdinal,
         places: &[WantedPlace],
+        kept: &[Finding],
         now: Timestamp,
     ) -> Result<Vec<PlaceResult>, ReadError> {
         let matcher = self.matcher(gate, now).await;
-        crate::places::evaluate(&self.store, gate, &matcher, segment, places).await
+        crate::places::evaluate(&self.store, gate, &matcher, segment, places, kept).await
     }
 
     /// Returns the verdict of one stored file, or `None` if it is not the wanted version.

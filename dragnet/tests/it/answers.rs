@@ -144,6 +144,28 @@ fn every_file_has_one_answer() {
     member_is_not_clean_if_archives_are_not_opened(&site);
 }
 
+#[test]
+fn finding_that_is_kept_for_its_started_work_stays_in_the_answer() {
+    let site = Site::start();
+    let id = site.wait_for("match", "matched")["findings"][0]["id"].take();
+    site.web.cluster.ok(&["triage", "set", "in_progress", text(&id)]);
+    site.push("team", r#"rule pin { strings: $a = "pinpoint" condition: $a }"#);
+    let hash = sha256("needle");
+    eventually("every interface lists the kept finding", || {
+        let page = site.http.get(&format!("{T}/files/{hash}")).ok();
+        let by_path = site.show(&site.path("match")).1;
+        let looked_up = site.web.cluster.objects(&["lookup", &hash])[0]["result"]["answer"].take();
+        let is_kept = |list: &Value| list["findings"][0]["id"] == id && list["findings"][0]["kept"] == true;
+        let answers = [&page["answer"], &by_path, &looked_up];
+        is_kept(&page) && answers.into_iter().all(|answer| is_kept(answer) && answer["result"] == "clean")
+    });
+    let shown = site.web.cluster.ok(&["file", "show", &hash]);
+    assert!(shown.contains("needle (ruleset team)  critical  in_progress  no longer reported"), "{shown}");
+
+    site.web.cluster.ok(&["triage", "set", "resolved", text(&id)]);
+    assert_eq!(site.show(&hash).1["findings"], json!([]));
+}
+
 fn stored_files_have_results_and_remedies(site: &Site) {
     for (name, result, outcome) in STORED {
         let answer = site.wait_for(name, result);

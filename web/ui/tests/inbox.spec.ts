@@ -1,20 +1,13 @@
 import type { Page } from "@playwright/test";
 
 import { hasSideEffects } from "../src/findings/copies";
+import { hold } from "./support/hold";
 import { CONTENT, series, sha256 } from "./support/samples";
 import { expect, newTenant, test } from "./support/test";
 
 const pages = (page: Page) => page.getByRole("navigation", { name: "Pages" });
 const current = (page: Page) => page.getByRole("table", { name: "Findings" }).locator("[aria-current]");
 const pane = (page: Page) => page.getByRole("region", { name: "Finding", exact: true });
-
-/** Delays the requests to a URL until the returned function is called. */
-async function hold(page: Page, url: string) {
-  let release = () => {};
-  const released = new Promise<void>((resolve) => (release = resolve));
-  await page.route(url, (route) => released.then(() => route.continue()));
-  return release;
-}
 
 test("the inbox keeps its place, tells rows apart, and outruns a slow server", async ({ page, cluster, signIn }) => {
   const tenant = newTenant();

@@ -1,4 +1,5 @@
 import { compilerStatus, editor, replaceSource } from "./support/editor";
+import { hold } from "./support/hold";
 import { deployQuery, FILES, pasteIntoSearch, RULE, STRICTER_RULE } from "./support/queries";
 import { checkNarrow, expect, newTenant, test } from "./support/test";
 
@@ -53,4 +54,22 @@ test("goes from a pasted rule to a deployed one, and shows what an edit loses", 
 
   await page.goto("/queries/script-downloader");
   await expect(page.getByText("script-downloader is deployed")).toBeVisible();
+});
+
+test("an editor that loads late leaves the focus where the user has put it", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "endpoints", FILES);
+  const release = await hold(page, "**/assets/editor.js*");
+  await signIn({ role: "analyst", tenant, path: "/search" });
+  await pasteIntoSearch(page, RULE.replace("2 of them", "2 of thm"));
+  const name = page.getByRole("textbox", { name: "Name", exact: true });
+  await name.fill("her");
+
+  release();
+  await expect(editor(page)).toContainText("Script_Downloader");
+  await page.keyboard.type("on");
+  await expect(name).toHaveValue("heron");
+
+  await page.getByRole("list", { name: "Problems" }).getByRole("button").first().click();
+  await expect(editor(page)).toBeFocused();
 });

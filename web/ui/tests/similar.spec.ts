@@ -187,7 +187,6 @@ test("goes from a scanned sample to a rule in the team's ruleset", async ({
   await other.close();
 
   await button("Open as query").click();
-  // The editor loads late, and then takes the focus.
   await expect(editor(page)).toBeFocused();
   await page.getByRole("textbox", { name: "Name", exact: true }).fill("heron");
   await button("Run query").click();

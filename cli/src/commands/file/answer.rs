@@ -73,6 +73,7 @@ fn is_alike(first: &AnswerFinding, second: &AnswerFinding) -> bool {
         && first.rule == second.rule
         && first.severity_level == second.severity_level
         && first.state == second.state
+        && first.kept == second.kept
         && first.note == second.note
         && first.suppression == second.suppression
 }
@@ -92,6 +93,9 @@ fn describe_group(first: &AnswerFinding, size: u64, answer: &FileAnswer) -> Stri
             Some(id) => format!("suppressed by {id} ({})", suppression.reason),
             None => format!("rule disabled ({})", suppression.reason),
         });
+    }
+    if first.kept {
+        parts.push("no longer reported".to_owned());
     }
     parts.push(format!("id {}", first.id));
     // The place is obvious if the file has only one, and matched itself.
@@ -133,6 +137,7 @@ mod tests {
             path: path.to_owned(),
             member: Vec::new(),
             gone: false,
+            kept: false,
             state: TriageState::New,
             note: note.to_owned(),
             suppression: None,

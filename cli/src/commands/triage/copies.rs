@@ -1,11 +1,11 @@
 //! `dragnet triage set false_positive --all-copies`.
 
 use anyhow::{Result, bail};
-use authoring::copies::{CopiesOutcome, Plan, read_plan};
+use authoring::copies::{CopiesOutcome, read_plan};
 use client::triage::{TriageState, TriageUpdate};
 use serde_json::json;
 
-use super::{change_after, check_closed, collect_ids};
+use super::{change::change_with, check_closed, collect_ids};
 use crate::{
     commands::Context,
     confirm::{ask, is_interactive, is_yes},
@@ -33,11 +33,7 @@ pub(super) async fn run(state: TriageState, arguments: &[String], note: Option<&
 
     let ids = plan.ids(&selected);
     let update = TriageUpdate { state: Some(state), note, ..TriageUpdate::default() };
-    let added = Box::pin(plan.suppress(&ctx.cluster, note)).await?;
-    if let Err(error) = Box::pin(change_after(added.clone(), &ids, update, &ctx.cluster)).await {
-        warn(Plan::withdraw(&ctx.cluster, &added).await.as_slice());
-        return Err(error);
-    }
+    Box::pin(change_with(Some(&plan), &ids, update, &ctx.cluster)).await?;
     warn(&plan.warnings());
     check_closed(&selected, &ctx.cluster).await.into_iter().for_each(notify);
     print(ids.len() as u64, &plan.outcome(), ctx)

@@ -1,5 +1,6 @@
 //! `dragnet triage`: the states, notes and assignees of findings.
 
+mod change;
 mod copies;
 mod history;
 mod prune;
@@ -11,19 +12,19 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use authoring::copies::AddedSuppression;
 use clap::Subcommand;
 use client::{
     Cluster,
     findings::{unknown_ids, unknown_ids_warning},
     hints::Term,
     text::error_chain,
-    triage::{Decision, MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_TRIAGED_FINDINGS, TriageState, TriageUpdate},
+    triage::{Decision, MAX_NOTE_CHARS, MAX_TRIAGED_FINDINGS, TriageState, TriageUpdate},
 };
 use findings::FindingId;
 use findings_index::Triage;
 use serde_json::{Value, json};
 
+pub(super) use self::change::change;
 use super::{Context, hints};
 use crate::{
     render::{Align, Table, count, one_line, plural, utc},
@@ -233,28 +234,6 @@ async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster
     Ok(findings.len() as u64)
 }
 
-/// Changes the triage of findings, and prints the command that undoes the change.
-pub(super) async fn change(findings: &[FindingId], update: TriageUpdate<'_>, cluster: &Cluster) -> Result<()> {
-    change_after(Vec::new(), findings, update, cluster).await
-}
-
-/// Like [`change`], but the undo also removes `suppressions`.
-async fn change_after(
-    suppressions: Vec<AddedSuppression>,
-    findings: &[FindingId],
-    update: TriageUpdate<'_>,
-    cluster: &Cluster,
-) -> Result<()> {
-    let recording = undo::Recording::start(findings, update, cluster).await?;
-    let result = in_batches(findings, |batch| cluster.update_triage(batch, update)).await;
-    // A failure may follow batches that succeeded.
-    let may_have_changed = result.is_ok() || findings.len() > MAX_FINDINGS_PER_CALL;
-    if may_have_changed {
-        recording.finish(suppressions, cluster).await;
-    }
-    result
-}
-
 /// Returns a message unless closing these findings is known to have closed their latest versions.
 async fn check_closed(ids: &[FindingId], cluster: &Cluster) -> Option<String> {
     if Box::pin(history::are_latest(ids, cluster)).await {
@@ -287,22 +266,6 @@ async fn collect_ids(arguments: &[String]) -> Result<Vec<FindingId>> {
     findings.sort_unstable();
     findings.dedup();
     Ok(findings)
-}
-
-/// Applies `change` to findings, one call to the cluster at a time. An error says how many were changed before it.
-async fn in_batches<'a, F: Future<Output = client::Result<()>>>(
-    findings: &'a [FindingId],
-    change: impl Fn(&'a [FindingId]) -> F,
-) -> Result<()> {
-    let total = findings.len() as u64;
-    for (number, batch) in findings.chunks(MAX_FINDINGS_PER_CALL).enumerate() {
-        let result = Box::pin(change(batch)).await;
-        match (number * MAX_FINDINGS_PER_CALL) as u64 {
-            0 => result?,
-            done => result.with_context(|| format!("stopped after {} of {}", count(done), plural(total, "finding")))?,
-        }
-    }
-    Ok(())
 }
 
 /// Reads one ID per line. Ignores a byte order mark, blank lines, and comments that start with `#`.

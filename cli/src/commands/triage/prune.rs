@@ -1,6 +1,6 @@
 //! `dragnet triage prune`: removes the triage of findings that no longer exist.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::atomic::AtomicBool};
 
 use anyhow::{Context as _, Result, ensure};
 use client::{
@@ -12,7 +12,7 @@ use findings::FindingId;
 use protocol::v1;
 use serde_json::json;
 
-use super::{in_batches, print, read_decisions};
+use super::{change::in_batches, print, read_decisions};
 use crate::{
     commands::Context,
     render::{one_line, plural},
@@ -40,7 +40,9 @@ pub(super) async fn run(dry_run: bool, superseded: bool, ctx: &mut Context) -> R
             print(&decisions, ctx)?;
         }
     } else {
-        in_batches(&Vec::from_iter(obsolete), |batch| ctx.cluster.forget_triage(batch)).await?;
+        // Pruning has no undo, so a signal may end it at any point.
+        let is_stopping = AtomicBool::new(false);
+        in_batches(&Vec::from_iter(obsolete), &is_stopping, |batch| ctx.cluster.forget_triage(batch)).await?;
     }
     if ctx.out.is_json() {
         return if dry_run { Ok(()) } else { ctx.out.value(&json!({ "removed": total, "kept": kept, "open": open })) };

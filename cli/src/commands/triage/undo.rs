@@ -91,8 +91,12 @@ pub(super) async fn run(path: &Path, ctx: &mut Context) -> Result<()> {
     let current_tenant = ctx.cluster.tenant().to_string();
     ensure!(tenant == current_tenant, "the change was made in another tenant; add --tenant {}", one_line(&tenant));
 
-    let undone = Box::pin(copies::undo(&ctx.cluster, &suppressions)).await.context(INCOMPLETE)?;
-    let (triage, _) = read_triage(&ctx.cluster, "").await?;
+    let (mut triage, cursor) = read_triage(&ctx.cluster, "").await?;
+    let origins: Vec<_> = suppressions.iter().map(AddedSuppression::origin).collect();
+    let later = triage.later_false_positives(&steps, &origins);
+    let undone = Box::pin(copies::undo(&ctx.cluster, &suppressions, later)).await.context(INCOMPLETE)?;
+    // That may have read all findings, and others may have decided meanwhile.
+    triage.apply(ctx.cluster.triage_changes(&cursor).await?);
     let plan = triage.plan_undo(&steps);
     plan.execute(&ctx.cluster).await.context(INCOMPLETE)?;
     // The object of a kept finding may have been deleted since the finding was closed.
@@ -110,7 +114,8 @@ pub(super) async fn run(path: &Path, ctx: &mut Context) -> Result<()> {
     }
     for id in &undone.kept {
         notify(format!(
-            "warning: kept suppression {id}, which was changed or copied later, and still hides its findings"
+            "warning: kept suppression {id}, which still hides its findings; it was changed or copied, or a later \
+             decision relies on it; `dragnet suppression remove {id}` removes it"
         ));
     }
     if ctx.out.is_json() {

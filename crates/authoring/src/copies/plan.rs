@@ -88,7 +88,7 @@ impl ContentSuppression {
     }
 }
 
-fn target(ruleset: Option<Name>, rule: &str, sha256: Digest) -> SuppressionTarget {
+pub(super) fn target(ruleset: Option<Name>, rule: &str, sha256: Digest) -> SuppressionTarget {
     SuppressionTarget::Content { ruleset, rule: rule.to_owned(), sha256 }
 }
 
@@ -278,7 +278,7 @@ impl Plan {
 
     /// Removes the suppressions of a decision that has failed. Returns a message if some may remain.
     pub async fn withdraw(cluster: &Cluster, added: &[AddedSuppression]) -> Option<String> {
-        let error = Box::pin(super::undo(cluster, added)).await.err()?;
+        let error = Box::pin(super::undo(cluster, added, HashSet::new())).await.err()?;
         Some(format!("new suppressions may remain, see `dragnet suppression list`: {}", error_chain(&error)))
     }
 }

@@ -1,15 +1,20 @@
 //! Removes the suppressions that a decision for copies has added.
 
-use std::{collections::HashSet, ops::ControlFlow, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashSet},
+    ops::ControlFlow,
+    sync::Arc,
+};
 
 use client::{Cluster, Error, ErrorKind, Result, policy::Policy};
 use findings::FindingId;
 use serde::{Deserialize, Deserializer, Serialize, de};
-use types::{Suppression, SuppressionId, SuppressionTarget, Timestamp};
+use types::{Name, Suppression, SuppressionId, SuppressionTarget, Timestamp};
 use utoipa::ToSchema;
 
 use super::{
     Row,
+    plan::target,
     read::{Wanted, for_each_row, read_rules},
 };
 
@@ -36,7 +41,7 @@ fn deserialize_time<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::
 #[derive(Debug, Default)]
 pub struct UndoneSuppressions {
     pub removed: u64,
-    /// The IDs of the suppressions that stay, because they were changed or copied after the decision.
+    /// The IDs of the suppressions that stay, because they were changed or copied, or a later decision relies on them.
     pub kept: Vec<String>,
 }
 
@@ -44,12 +49,24 @@ impl AddedSuppression {
     pub(super) fn new(stored: &Suppression, finding: FindingId) -> Self {
         Self { id: stored.target.id().to_string(), at_ms: stored.at.0, finding }
     }
+
+    /// Returns a finding that the decision selected, and the time at which the suppression was added.
+    pub fn origin(&self) -> (FindingId, Timestamp) {
+        (self.finding, Timestamp(self.at_ms))
+    }
 }
 
 /// Removes the suppressions of a decision, unless they were changed since. Safe to repeat.
 ///
+/// A suppression also stays if it covers one of the `later` false positives. That decision found it in effect, and so
+/// added none of its own.
+///
 /// Call this before the triage is undone, because chat destinations omit the return of a suppressed finding.
-pub async fn undo(cluster: &Cluster, added: &[AddedSuppression]) -> Result<UndoneSuppressions> {
+pub async fn undo(
+    cluster: &Cluster,
+    added: &[AddedSuppression],
+    later: HashSet<FindingId>,
+) -> Result<UndoneSuppressions> {
     let mut undone = UndoneSuppressions::default();
     if added.is_empty() {
         return Ok(undone);
@@ -58,6 +75,7 @@ pub async fn undo(cluster: &Cluster, added: &[AddedSuppression]) -> Result<Undon
     for entry in added {
         ids.push(entry.id.parse().map_err(Error::InvalidInput)?);
     }
+    let needed = Box::pin(suppressions_for(cluster, later)).await?;
     let policy = cluster.policy().await?;
     for (entry, id) in added.iter().zip(ids) {
         let Some(stored) = policy.matcher.policy().suppressions.get(&id) else { continue };
@@ -67,6 +85,10 @@ pub async fn undo(cluster: &Cluster, added: &[AddedSuppression]) -> Result<Undon
         }
         // The original goes last, so that a repeated undo still finds its copy.
         let renamed = Box::pin(renamed_copy(cluster, &policy, stored, entry.finding, &mut undone.kept)).await?;
+        if needed.contains(&id) || renamed.is_some_and(|copy| needed.contains(&copy)) {
+            undone.kept.extend(renamed.into_iter().chain([id]).map(|id| id.to_string()));
+            continue;
+        }
         for id in renamed.into_iter().chain([id]) {
             match cluster.delete_suppression(id).await {
                 Ok(()) => undone.removed += 1,
@@ -76,6 +98,23 @@ pub async fn undo(cluster: &Cluster, added: &[AddedSuppression]) -> Result<Undon
         }
     }
     Ok(undone)
+}
+
+/// Returns the suppressions that a decision for all copies of `findings` would have.
+async fn suppressions_for(cluster: &Cluster, findings: HashSet<FindingId>) -> Result<BTreeSet<SuppressionId>> {
+    let mut suppressions = BTreeSet::new();
+    if findings.is_empty() {
+        return Ok(suppressions);
+    }
+    let filter = Wanted::Ids(Arc::new(findings)).into_filter(None, None);
+    let add = |row: &Row<'_>| {
+        if let Ok(ruleset) = Name::new(row.ruleset) {
+            suppressions.insert(target(Some(ruleset), row.rule, row.sha256).id());
+        }
+        ControlFlow::Continue(())
+    };
+    Box::pin(for_each_row(cluster, &filter, add)).await?;
+    Ok(suppressions)
 }
 
 /// Returns the copy of `original` that followed its rule to a new name. `finding` has kept its ID under that name.
@@ -89,8 +128,7 @@ async fn renamed_copy(
     doubtful: &mut Vec<String>,
 ) -> Result<Option<SuppressionId>> {
     let SuppressionTarget::Content { ruleset, rule: old_name, sha256 } = &original.target else { return Ok(None) };
-    let target_for =
-        |rule: &str| SuppressionTarget::Content { ruleset: ruleset.clone(), rule: rule.to_owned(), sha256: *sha256 };
+    let target_for = |rule: &str| target(ruleset.clone(), rule, *sha256);
     let mut candidates = Vec::new();
     for other in policy.matcher.policy().suppressions.values() {
         if let SuppressionTarget::Content { rule, .. } = &other.target

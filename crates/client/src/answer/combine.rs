@@ -90,9 +90,23 @@ impl FileAnswer {
             self.total_findings += u64::from(results.total_findings);
             self.findings.extend(results.findings.iter().map(|finding| AnswerFinding::new(finding, place)));
         }
-        self.findings.sort_by_key(|finding| (finding.dismissed, Reverse(finding.severity_level), finding.gone));
+        // A touched file has several places, which list the same finding.
+        let mut listed: BTreeSet<_> = self.findings.iter().map(|finding| finding.id.clone()).collect();
+        let mut existing_first = places.to_vec();
+        existing_first.sort_by_key(|explained| explained.place.gone);
+        for Explained { place, results } in existing_first {
+            for finding in &results.kept {
+                let finding = AnswerFinding { kept: true, ..AnswerFinding::new(finding, place) };
+                if listed.insert(finding.id.clone()) {
+                    self.total_findings += 1;
+                    self.findings.push(finding);
+                }
+            }
+        }
+        self.findings
+            .sort_by_key(|finding| (finding.dismissed, finding.kept, Reverse(finding.severity_level), finding.gone));
         self.findings.truncate(MAX_FINDINGS);
-        let first = self.findings.first().filter(|finding| !finding.dismissed);
+        let first = self.findings.first().filter(|finding| finding.is_blocking());
         self.severity_level = first.and_then(|finding| finding.severity_level);
     }
 
@@ -111,8 +125,8 @@ impl FileAnswer {
             FileResult::Incomplete | FileResult::Pending => (self.reason, self.remedy) = worst.obstacle(),
             FileResult::Unknown => {}
             FileResult::Dismissed => {
-                self.reason =
-                    format!("{}, suppressed or marked as false positive", plural(self.total_findings, "finding"));
+                let dismissed = places.iter().map(|explained| u64::from(explained.results.total_findings)).sum();
+                self.reason = format!("{}, suppressed or marked as false positive", plural(dismissed, "finding"));
             }
             FileResult::Clean if worst.results.ignores_archives => {
                 self.reason = format!("no rule matched; corpus {corpus} does not open archives");
@@ -122,6 +136,10 @@ impl FileAnswer {
                 self.reason = format!("the patterns of corpus {corpus} no longer select the file");
                 self.remedy = Some(change_patterns(corpus));
             }
+        }
+        let kept = self.findings.iter().filter(|finding| finding.kept && !finding.dismissed).count();
+        if kept > 0 {
+            self.reason += &format!("; work is still open on {}", plural(kept as u64, "earlier finding"));
         }
         // The state keeps only each hunt's latest outcome, which has then replaced the file's last result.
         let is_missed = self.result == FileResult::Incomplete && self.causes.contains(&Cause::Changed.to_string());
@@ -144,7 +162,7 @@ impl FileAnswer {
         if let Some(level) = self.severity_level {
             text += &format!(", {}{level}", if blocking > 1 { "up to " } else { "" });
         }
-        let listed = self.findings.iter().filter(|finding| !finding.dismissed);
+        let listed = self.findings.iter().filter(|finding| finding.is_blocking());
         let rules: BTreeSet<_> = listed.map(|finding| &finding.rule).collect();
         if let Some(first) = self.findings.first() {
             text += &format!(": rule {}", first.rule);
@@ -188,10 +206,16 @@ impl AnswerFinding {
             path: place.path.clone(),
             member: finding.member.iter().map(|name| display_key(name.as_bytes())).collect(),
             gone: place.gone,
+            kept: false,
             state: state.unwrap_or(TriageState::New),
             note: finding.note.clone(),
             suppression,
             dismissed: !finding.is_blocking,
         }
+    }
+
+    /// Returns whether the finding makes its file `matched`.
+    fn is_blocking(&self) -> bool {
+        !self.dismissed && !self.kept
     }
 }

@@ -98,6 +98,8 @@ pub struct AnswerFinding {
     pub member: Vec<String>,
     /// Whether the stored file has since been deleted, changed or excluded.
     pub gone: bool,
+    /// Whether the finding is kept only because work on it has started. It then does not affect the result.
+    pub kept: bool,
     pub state: TriageState,
     /// The note of the triage decision. Empty if there is none.
     pub note: String,

@@ -65,3 +65,16 @@ fn path_without_a_place_takes_only_its_own_corpus_gaps() {
     let unnamed = v1::ExplainedPath { has_unnamed_entries: true, ..facts };
     assert_eq!(result(&unnamed, GapKind::UnreadableEntries, "www"), FileResult::Incomplete);
 }
+
+#[test]
+fn kept_finding_is_listed_once_and_does_not_change_the_result() {
+    let finding = |id| v1::ExplainedFinding { id: vec![id], is_blocking: true, ..Default::default() };
+    let existing = FilePlace::try_from(v1::FilePlace::default()).unwrap();
+    let touched = FilePlace { gone: true, ..existing.clone() };
+    let results = v1::ExplainedPlace { verdict: "clean".to_owned(), kept: vec![finding(1)], ..Default::default() };
+    let places = [&touched, &existing].map(|place| Explained { place, results: &results });
+    let answer = FileAnswer::of_places(&places, None);
+    assert_eq!(answer.result, FileResult::Clean);
+    assert_eq!(answer.reason, "no rule matched; work is still open on 1 earlier finding");
+    assert_eq!((answer.total_findings, answer.findings[0].kept, answer.findings[0].gone), (1, true, false));
+}

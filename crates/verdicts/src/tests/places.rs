@@ -1,7 +1,7 @@
 //! Tests the results of all hunts for single places.
 
 use scheduling::TriageState;
-use types::{Digest, FileOrdinal, SegmentOrdinal, SuppressionTarget};
+use types::{Digest, FileOrdinal, FileVerdict, SegmentOrdinal, SuppressionTarget};
 
 use super::world::{World, finding, hash_of, member_hash};
 use crate::{PlaceResult, WantedPlace};
@@ -20,7 +20,8 @@ fn place(segment: u32, file: u32) -> WantedPlace {
 async fn explain(world: &World, places: &[WantedPlace]) -> Vec<PlaceResult> {
     let gate = world.gate_of_all_hunts();
     let queries = world.queries(0);
-    Box::pin(queries.explain(&gate, places[0].segment, places, world.now)).await.unwrap()
+    let kept = Box::pin(queries.read_kept(&gate, &world.kept_objects(places))).await.unwrap();
+    Box::pin(queries.explain(&gate, places[0].segment, places, &kept, world.now)).await.unwrap()
 }
 
 /// Describes each file of the first segment by its verdict and its hunts' outcomes.
@@ -97,4 +98,27 @@ async fn explaining_reads_one_findings_object_and_its_loss_leaves_no_file_clean(
 
     world.put(&world.findings_key(0), "damaged").await;
     assert!(describe(&world).await.iter().all(|line| line.starts_with("incomplete") && !line.contains("clean")));
+}
+
+#[tokio::test]
+async fn started_finding_is_kept_after_it_has_left_the_results_and_its_segment_is_merged() {
+    let mut world = World::new(2).await;
+    world.start_work(&finding(0, 0));
+    world.start_work(&finding(1, 1));
+    world.scans[1].rows.pop();
+    world.rescan().await;
+    let kept_rules = |results: &[PlaceResult]| -> Vec<String> {
+        results.iter().flat_map(|result| &result.findings.kept).map(|finding| finding.rule.clone()).collect()
+    };
+    assert!(kept_rules(&explain(&world, &[place(0, 0)]).await).is_empty());
+    let results = explain(&world, &[place(1, 1)]).await;
+    assert_eq!(kept_rules(&results), ["rare1"]);
+    assert_eq!((results[0].decision.verdict, results[0].findings.total), (FileVerdict::Clean, 0));
+
+    world.add_ruleset().await;
+    world.merge().await;
+    let merged = |file| WantedPlace { file_sha256: Some(hash_of(1, 1)), ..place(2, file) };
+    assert_eq!(kept_rules(&explain(&world, &[merged(5)]).await), ["rare1"]);
+    // A copy at another key has its own findings.
+    assert!(kept_rules(&explain(&world, &[merged(7)]).await).is_empty());
 }

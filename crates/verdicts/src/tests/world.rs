@@ -9,9 +9,9 @@ use bytes::Bytes;
 use corpus::{Contents, FileEntry, Identities, Identity, Manifest};
 use findings::{Finding, RuleFailureRecord};
 use scheduling::{
-    AttemptResult, Command, CompactionCommand, CompactionResult, Event, Gate, Grant, ListingResult, MergedResult,
-    PolicyChange, PolicyCommand, Priority, RescanScope, RulesetState, ScanDone, SegmentGrant, SetTriage, Stamp, State,
-    TriageState, VerdictCommand, Work,
+    AttemptResult, Command, CompactionCommand, CompactionResult, Event, Gate, Grant, ListingResult, MergedResult, Pin,
+    PinFindings, PolicyChange, PolicyCommand, Priority, RescanScope, RulesetState, ScanDone, SegmentGrant, SetTriage,
+    Stamp, State, TriageState, VerdictCommand, Work,
 };
 use store::{Store, keys};
 use testbucket::Bucket;
@@ -21,7 +21,9 @@ use types::{
     RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, SuppressionTarget, Tenant, Timestamp,
 };
 
-use crate::{Answer, KeyStorage, Place, Queries, SegmentKeys, Tracker, Wanted, download::Source};
+use crate::{
+    Answer, KeptObjects, KeyStorage, Place, Queries, SegmentKeys, Tracker, Wanted, WantedPlace, download::Source,
+};
 
 const CORPUS: CorpusId = CorpusId(1);
 const FILES: u32 = 4;
@@ -235,6 +237,21 @@ impl World {
     pub(super) fn triage(&mut self, finding: &Finding, state: TriageState) {
         let (tenant, findings) = (Tenant::default(), vec![u128::from(finding.id())]);
         self.apply(Command::SetTriage(SetTriage { tenant, findings, state, note: None, user: "ada".to_owned() }));
+    }
+
+    /// Sets a finding to in progress, and pins its current object.
+    pub(super) fn start_work(&mut self, finding: &Finding) {
+        self.triage(finding, TriageState::InProgress);
+        let segment = SegmentOrdinal(finding.segment);
+        let object = self.state.coverage(CORPUS, self.ruleset).unwrap().findings_of(segment).unwrap();
+        let ruleset = ruleset_key(self.ruleset).name;
+        let pin = Pin { corpus: corpus_key().name, segment, ruleset, version: object.version, lease: object.lease };
+        let findings = vec![(u128::from(finding.id()), pin)];
+        self.apply(Command::PinFindings(PinFindings { tenant: Tenant::default(), findings }));
+    }
+
+    pub(super) fn kept_objects(&self, places: &[WantedPlace]) -> KeptObjects {
+        KeptObjects::new(&self.state, &self.gate().corpus, places.to_vec())
     }
 
     /// Releases a segment's releasable file, or withdraws its release.

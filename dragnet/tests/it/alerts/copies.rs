@@ -1,13 +1,18 @@
 //! Tests `triage set false_positive --all-copies`, and the suppression of one rule in one content.
 
-use std::io::{Cursor, Write as _};
+use std::{
+    io::{Cursor, Write as _},
+    process::Stdio,
+};
 
+use rustix::process::Signal;
 use serde_json::json;
+use testkit::send_signal;
 use types::Digest;
 use zip::{CompressionMethod, ZipWriter, write::SimpleFileOptions};
 
 use super::{Fixture, receiver::Receiver, text};
-use crate::cluster::{eventually, stdout, write_atomically};
+use crate::cluster::{eventually, interruptible, stderr, stdout, write_atomically};
 
 const MARKER: &str = r#"rule marker { meta: owner = "soc" strings: $a = "lantern-moth" condition: $a }"#;
 const BY_NAME: &str = r#"rule by_name { strings: $a = "status 200" condition: $a and filename contains "app" }"#;
@@ -32,9 +37,13 @@ fn only_id(fixture: &Fixture, options: &str) -> String {
 /// Marks all copies. Returns the output, the warnings and the undo file.
 fn decide(fixture: &Fixture, id: &str) -> [String; 3] {
     let (output, notes) = fixture.streams(&format!("triage set false_positive {id} --all-copies --note reviewed"), 0);
-    let (_, rest) = notes.split_once("`dragnet triage undo ").expect(&notes);
-    let file = rest.split_once('`').unwrap().0.to_owned();
+    let file = undo_file(&notes);
     [output, notes, file]
+}
+
+fn undo_file(notes: &str) -> String {
+    let (_, rest) = notes.split_once("`dragnet triage undo ").expect(notes);
+    rest.split_once('`').unwrap().0.to_owned()
 }
 
 #[test]
@@ -156,4 +165,51 @@ fn decision_reports_what_it_cannot_cover_or_undo() {
     fixture.ok("rules push team");
     let undone = fixture.objects(&["triage", "undo", &undo]).remove(0);
     assert_eq!(undone["kept_suppressions"], json!([fixture.objects("suppression list")[0]["id"]]));
+}
+
+#[test]
+fn undo_keeps_a_suppression_while_a_later_decision_relies_on_it() {
+    let fixture = Fixture::start();
+    fixture.push("team", &[MARKER]);
+    put(&fixture, "first", LOG);
+    put(&fixture, "other", "lantern-moth");
+    fixture.wait_scanned(2);
+    let [_, _, first] = decide(&fixture, &only_id(&fixture, "--path first"));
+    put(&fixture, "second", LOG);
+    fixture.wait_scanned(3);
+    let [_, _, second] = decide(&fixture, &only_id(&fixture, "--path second"));
+    fixture.ok(&format!("triage set false_positive {}", only_id(&fixture, "--path other")));
+
+    let (output, warnings) = fixture.streams(&["triage", "undo", &first], 0);
+    assert_eq!(output, "restored the triage of 1 finding\n");
+    assert!(warnings.contains("a later decision relies on it"), "{warnings}");
+    put(&fixture, "third", LOG);
+    fixture.wait_scanned(4);
+    assert!(fixture.finding_ids("--open").is_empty());
+
+    // The false positive in other content does not rely on the suppression.
+    fixture.ok(&["triage", "undo", &second]);
+    assert_eq!(fixture.objects(&["triage", "undo", &first])[0]["removed_suppressions"], 1);
+    assert_eq!(fixture.finding_ids("--open").len(), 3);
+}
+
+#[test]
+fn interrupted_decision_can_be_undone() {
+    const FILES: u64 = 256;
+    let fixture = Fixture::start();
+    fixture.push("team", &[MARKER]);
+    for number in 0..FILES {
+        put(&fixture, &number.to_string(), format!("lantern-moth {number}"));
+    }
+    fixture.wait_scanned(FILES);
+    let ids = fixture.finding_ids("--open");
+    let mut command = interruptible(&fixture.command("triage set false_positive --all-copies"));
+    let deciding = command.args(&ids).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    eventually("the decision has begun", || !fixture.objects("suppression list").is_empty());
+    send_signal(deciding.id(), Signal::INT);
+
+    // The signal may also arrive after the change, which must then have printed its undo file too.
+    let notes = stderr(&deciding.wait_with_output().unwrap());
+    assert_eq!(fixture.objects(&["triage", "undo", &undo_file(&notes)])[0]["removed_suppressions"], FILES);
+    assert_eq!(fixture.finding_ids("--open"), ids);
 }

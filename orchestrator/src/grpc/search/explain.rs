@@ -11,7 +11,7 @@ use protocol::{
 use scheduling::{Corpus, Gate, State};
 use tonic::Status;
 use types::{Cause, CorpusKey, Digest, FileOrdinal, SegmentOrdinal, Tenant, Timestamp};
-use verdicts::{Delay, HuntOutcome, PlaceFinding, PlaceResult, Queries, WantedPlace};
+use verdicts::{Delay, HuntOutcome, KeptObjects, PlaceFinding, PlaceResult, Queries, WantedPlace};
 
 use crate::{
     cell::path_of,
@@ -33,6 +33,7 @@ pub(super) struct Plan {
     gates: BTreeMap<String, Gate>,
     /// The places by corpus and segment, with their positions in the request.
     segments: BTreeMap<(String, SegmentOrdinal), (Vec<usize>, Vec<WantedPlace>)>,
+    kept: BTreeMap<String, KeptObjects>,
     response: v1::ExplainResponse,
 }
 
@@ -47,7 +48,7 @@ impl Plan {
             corpora: explain_path(state, tenant, &request.path),
             facts: Vec::new(),
         };
-        let mut plan = Self { gates: BTreeMap::new(), segments: BTreeMap::new(), response };
+        let mut plan = Self { gates: BTreeMap::new(), segments: BTreeMap::new(), kept: BTreeMap::new(), response };
         for (position, place) in request.places.iter().enumerate() {
             let wanted = WantedPlace {
                 segment: SegmentOrdinal(place.segment),
@@ -60,7 +61,18 @@ impl Plan {
             plan.add_gate(state, tenant, &place.corpus)?;
             plan.add_place(place, position, wanted);
         }
+        plan.add_kept_objects(state);
         Ok(plan)
+    }
+
+    fn add_kept_objects(&mut self, state: &State) {
+        let mut by_corpus: BTreeMap<&String, Vec<WantedPlace>> = BTreeMap::new();
+        for ((corpus, _), (_, places)) in &self.segments {
+            by_corpus.entry(corpus).or_default().extend(places);
+        }
+        for (corpus, places) in by_corpus {
+            self.kept.insert(corpus.clone(), KeptObjects::new(state, &self.gates[corpus].corpus, places));
+        }
     }
 
     fn add_gate(&mut self, state: &State, tenant: &Tenant, corpus: &str) -> Result<(), Status> {
@@ -93,12 +105,17 @@ impl Plan {
     }
 
     pub(super) async fn run(self, queries: &Queries, now: Timestamp) -> Result<v1::ExplainResponse, Status> {
-        let Self { gates, segments, mut response } = self;
+        let Self { gates, segments, kept, mut response } = self;
         let most_hunts = gates.values().map(|gate| gate.hunts.len()).max().unwrap_or(0);
         admission::reserve(most_hunts * response.places.len() * OUTCOME_BYTES).await?;
+        let mut kept_rows = BTreeMap::new();
+        for (corpus, objects) in kept {
+            let rows = Box::pin(queries.read_kept(&gates[&corpus], &objects)).await;
+            kept_rows.insert(corpus, rows.map_err(|error| Status::unavailable(error.to_string()))?);
+        }
         let mut reads = Vec::new();
         for ((corpus, segment), (_, places)) in &segments {
-            reads.push(Box::pin(queries.explain(&gates[corpus], *segment, places, now)));
+            reads.push(Box::pin(queries.explain(&gates[corpus], *segment, places, &kept_rows[corpus], now)));
         }
         let results: Vec<_> = stream::iter(reads).buffered(CONCURRENT_SEGMENTS).collect().await;
         for ((positions, _), result) in segments.values().zip(results) {
@@ -184,6 +201,7 @@ fn add_result(place: &mut v1::ExplainedPlace, PlaceResult { decision, hunts, fin
     place.causes = Cause::codes(&decision.causes);
     place.hunts = hunts.into_iter().map(hunt_to_wire).collect();
     place.findings = findings.listed.into_iter().map(finding_to_wire).collect();
+    place.kept = findings.kept.into_iter().map(finding_to_wire).collect();
     place.total_findings = findings.total;
     place.blocking_findings = findings.blocking;
 }

@@ -153,7 +153,12 @@ impl FileSummary {
         let mut all = self.findings.iter();
         if let Some(own) = all.find(|finding| finding.member.as_ref().is_none_or(|member| member.sha256 == self.sha256))
         {
-            self.datasets = findings::dataset_values(&findings::load(scope, &own.id).await?.finding);
+            let finding = findings::load(scope, &own.id).await?.finding;
+            self.datasets = findings::dataset_values(&finding);
+            // A kept finding may have outlived all places.
+            if self.locations.is_empty() {
+                self.size = finding.member.as_ref().map_or(finding.size, |member| member.size);
+            }
         }
         Ok(())
     }

@@ -40,7 +40,8 @@ pub(super) async fn list_findings(scope: Scope, params: Params) -> Result<Json<F
 /// Returns the newest findings in the content with the hash `sha256` and in its archive members. Includes findings in
 /// deleted files.
 pub(crate) async fn by_sha256(scope: &Scope, sha256: &Digest, limit: usize) -> Result<FindingPage, ApiError> {
-    page(scope, Filter { sha256: Some((*sha256).into()), gone: true, ..Filter::default() }, None, limit).await
+    let filter = Filter { sha256: Some((*sha256).into()), gone: true, inbox: true, ..Filter::default() };
+    page(scope, filter, None, limit).await
 }
 
 /// Counts the findings of one rule. Also returns the number of its open findings.

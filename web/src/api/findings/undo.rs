@@ -63,7 +63,7 @@ pub(crate) struct UndoResponse {
     changed: Vec<String>,
     /// Number of suppressions that were removed.
     removed_suppressions: u64,
-    /// The IDs of the suppressions that stay, because they were changed after the request.
+    /// The IDs of the suppressions that stay, because they were changed or a later decision relies on them.
     kept_suppressions: Vec<String>,
 }
 
@@ -78,8 +78,8 @@ pub(crate) struct SkippedFinding {
 /// Undo triage
 ///
 /// Gives findings the state, note and assignee that they had before a triage request with `undoable`. A finding with a
-/// later decision keeps it. Also removes the suppressions that `all_copies` added, unless they were changed since. A
-/// failed request is safe to repeat.
+/// later decision keeps it. Also removes the suppressions that `all_copies` added, unless they were changed since or
+/// cover a later false positive. A failed request is safe to repeat.
 #[utoipa::path(
     post,
     path = "/tenants/{tenant}/findings/triage/undo",
@@ -108,7 +108,9 @@ pub(super) async fn undo_triage(
     if !suppressions.is_empty() {
         scope.require("Policy/DeleteSuppression")?;
     }
-    let undone = Box::pin(copies::undo(scope.cluster(), &suppressions)).await?;
+    let origins: Vec<_> = suppressions.iter().map(AddedSuppression::origin).collect();
+    let later = decisions(&scope).await?.later_false_positives(&steps, &origins);
+    let undone = Box::pin(copies::undo(scope.cluster(), &suppressions, later)).await?;
     let plan = decisions(&scope).await?.plan_undo(&steps);
     plan.execute(scope.cluster()).await?;
     let skipped = plan.skipped.into_iter().map(|(id, user)| SkippedFinding { id: id.to_string(), user }).collect();

@@ -966,8 +966,8 @@ export interface paths {
         /**
          * Undo triage
          * @description Gives findings the state, note and assignee that they had before a triage request with `undoable`. A finding with a
-         *     later decision keeps it. Also removes the suppressions that `all_copies` added, unless they were changed since. A
-         *     failed request is safe to repeat.
+         *     later decision keeps it. Also removes the suppressions that `all_copies` added, unless they were changed since or
+         *     cover a later false positive. A failed request is safe to repeat.
          */
         post: operations["undo_triage"];
         delete?: never;
@@ -2814,6 +2814,8 @@ export interface components {
             /** @description Whether the stored file has since been deleted, changed or excluded. */
             gone: boolean;
             id: string;
+            /** @description Whether the finding is kept only because work on it has started. It then does not affect the result. */
+            kept: boolean;
             /** @description The name of the member that matched in each nested archive, outermost first. Empty for the stored file itself. */
             member: string[];
             /** @description The note of the triage decision. Empty if there is none. */
@@ -8304,7 +8306,7 @@ export interface components {
              *     versions.
              */
             changed: string[];
-            /** @description The IDs of the suppressions that stay, because they were changed after the request. */
+            /** @description The IDs of the suppressions that stay, because they were changed or a later decision relies on them. */
             kept_suppressions: string[];
             /**
              * Format: int64

@@ -18,8 +18,10 @@ export interface SourceEditorProps {
   problems?: Schemas["RuleProblem"][];
   /** A text to compare with. */
   original?: string;
-  /** Each new object moves the cursor and focuses the editor. */
+  /** Each new object moves the cursor. */
   cursor?: { line: number; column: number };
+  /** Whether moving the cursor also focuses the editor. */
+  takesFocus: boolean;
   /** The ID of the element that explains the keys. */
   describedBy: string;
 }
@@ -27,7 +29,8 @@ export interface SourceEditorProps {
 const comparison = new Compartment();
 const fromProps = Annotation.define<boolean>();
 
-export function SourceEditor({ path, text, onChange, problems, original, cursor, describedBy }: SourceEditorProps) {
+export function SourceEditor(props: SourceEditorProps) {
+  const { path, text, onChange, problems, original, cursor, takesFocus, describedBy } = props;
   const parent = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(undefined);
   const states = useRef(new Map<string, EditorState>());
@@ -92,8 +95,8 @@ export function SourceEditor({ path, text, onChange, problems, original, cursor,
     if (!view.current || !cursor) return;
     const anchor = offsetAt(view.current.state.doc, cursor.line, cursor.column);
     view.current.dispatch({ selection: { anchor }, effects: EditorView.scrollIntoView(anchor, { y: "center" }) });
-    view.current.focus();
-  }, [cursor]);
+    if (takesFocus) view.current.focus();
+  }, [cursor, takesFocus]);
 
   return <div ref={parent} className="editor editor-source" />;
 }

@@ -3,6 +3,7 @@
 import "./editor.css";
 
 import { useQuery } from "@tanstack/react-query";
+import { useEffect, useState } from "react";
 
 import { Query } from "../ui";
 import type { DiffViewProps } from "./DiffView";
@@ -20,8 +21,19 @@ function useBundle() {
   });
 }
 
-export function SourceEditor(props: SourceEditorProps) {
-  return <Query query={useBundle()}>{(bundle) => <bundle.SourceEditor {...props} />}</Query>;
+export function SourceEditor(props: Omit<SourceEditorProps, "takesFocus">) {
+  const { cursor } = props;
+  const query = useBundle();
+  const isLoaded = query.data !== undefined;
+  // A cursor is outdated if the user has focused something else while it waited for the bundle.
+  const [outdated, setOutdated] = useState<typeof cursor>();
+  useEffect(() => {
+    if (isLoaded) return;
+    const onFocus = () => setOutdated(cursor);
+    document.addEventListener("focusin", onFocus);
+    return () => document.removeEventListener("focusin", onFocus);
+  }, [isLoaded, cursor]);
+  return <Query query={query}>{(bundle) => <bundle.SourceEditor {...props} takesFocus={cursor !== outdated} />}</Query>;
 }
 
 export function DiffView(props: DiffViewProps) {

@@ -8,6 +8,7 @@ import type { Schemas } from "../api/client";
 import { WithCommands } from "../find/Hints";
 import { FilePath } from "../findings/FilePath";
 import { inboxLink } from "../findings/filter";
+import { KeptBadge } from "../findings/Presence";
 import { TriageState } from "../findings/TriageState";
 import { outcomeLabel } from "../hunts/outcomes";
 import { huntPath } from "../hunts/queries";
@@ -118,7 +119,7 @@ function Findings({ answer: { findings, total_findings } }: { answer: FileAnswer
 }
 
 function FindingRow({ finding }: { finding: Schemas["AnswerFinding"] }) {
-  const { id, ruleset, rule, severity_level, corpus, path, member, gone, state, suppression } = finding;
+  const { id, ruleset, rule, severity_level, corpus, path, member, gone, kept, state, suppression } = finding;
   return (
     <tr>
       <td>
@@ -132,7 +133,7 @@ function FindingRow({ finding }: { finding: Schemas["AnswerFinding"] }) {
       <td className="fill">
         <div className="row">
           <FilePath finding={{ corpus, path, member: { path: member } }} />
-          {gone && <Badge>Gone</Badge>}
+          {kept ? <KeptBadge /> : gone && <Badge>Gone</Badge>}
         </div>
         <SuppressionReason suppression={suppression} />
       </td>

@@ -81,7 +81,8 @@ function useRows({ sha256, findings, total_findings }: Schemas["FileSummary"]): 
   const groups = usePages({
     queryKey: [tenant, "findings", "file-rules", sha256],
     fetchPage: (cursor, signal) => {
-      const params = { path: { tenant }, query: { sha256, gone: true, by: "rule" as const, limit: MAX_RULES, cursor } };
+      const query = { sha256, gone: true, inbox: true, by: "rule" as const, limit: MAX_RULES, cursor };
+      const params = { path: { tenant }, query };
       return unwrap(api.GET("/tenants/{tenant}/findings/groups", { params, signal }));
     },
     enabled: isPartial,
@@ -100,7 +101,7 @@ function rowOf({ latest, count, states }: Schemas["FindingGroup"], findings: Fin
 /** Groups findings by rule and by the content that matched, which differs between the members of an archive. */
 function groupFindings(findings: Finding[]): Row[] {
   const rows = new Map<string, Row>();
-  for (const finding of findings.toSorted((a, b) => Number(a.gone) - Number(b.gone))) {
+  for (const finding of findings.toSorted((a, b) => Number(a.gone || a.kept) - Number(b.gone || b.kept))) {
     const key = JSON.stringify([finding.ruleset, finding.rule, finding.member?.sha256 ?? finding.sha256]);
     const row = rows.get(key);
     rows.set(key, {
@@ -190,7 +191,7 @@ function Outcome({ row: { findings, count, states }, sha256 }: { row: Row; sha25
         <div className="row">
           <FilePath finding={finding} inArchive={finding.sha256 === sha256} />
           {count > 1 && <Badge>{formatCount(count)} paths</Badge>}
-          {findings.every(({ gone }) => gone) && <Presence finding={finding} />}
+          {findings.every(({ gone, kept }) => gone || kept) && <Presence finding={finding} />}
         </div>
         <SuppressionReason suppression={suppressed[0] ?? null} />
       </td>

@@ -18,8 +18,12 @@ export function GoneBadge({ reason }: { reason: string | null }) {
   return <Badge>{(known ?? REASONS.unknown).label}</Badge>;
 }
 
+export function KeptBadge() {
+  return <Badge>No longer reported</Badge>;
+}
+
 export function Presence({ finding }: { finding: Schemas["FindingSummary"] }) {
-  if (finding.kept) return <Badge>No longer reported</Badge>;
+  if (finding.kept) return <KeptBadge />;
   if (finding.gone) return <GoneBadge reason={finding.gone_reason} />;
   return isReopened(finding) ? <Badge tone="warning">Reopened</Badge> : null;
 }

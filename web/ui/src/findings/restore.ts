@@ -34,7 +34,7 @@ export async function restore(tenant: string, steps: Step[], label?: string): Pr
     reasons.push(`${users || "Another user"} changed ${label ?? plural(skipped.length, "finding")} after you`);
   }
   if (changed > 0) reasons.push(`${label ?? plural(changed, "finding")} stayed open for a new file version`);
-  if (keptSuppressions > 0) reasons.push(`${plural(keptSuppressions, "suppression")} changed since`);
+  if (keptSuppressions > 0) reasons.push(`${plural(keptSuppressions, "suppression")} changed or relied on since`);
   if (reasons.length === 0) return hasEffect ? done : "That decision changed nothing";
   const kept = reasons.join("; ");
   return hasEffect ? `${done}. Not undone: ${kept}` : `Not undone: ${kept}`;

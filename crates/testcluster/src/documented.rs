@@ -105,22 +105,28 @@ fn until_closed(rest: &mut impl Iterator<Item = char>) -> String {
     text
 }
 
-/// Returns the lines of `sh` code blocks, with backslash continuations joined.
+/// Returns the commands of `sh` and `console` code blocks, with backslash continuations joined.
 fn blocks(text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
-    let mut inside = false;
+    let mut language = "";
     let mut continues = false;
     for line in text.lines().map(str::trim) {
-        if line.starts_with("```") {
-            inside = line == "```sh";
-        } else if inside {
-            let part = line.strip_suffix('\\').unwrap_or(line);
-            match lines.last_mut() {
-                Some(last) if continues => last.push_str(part),
-                _ => lines.push(part.to_owned()),
-            }
-            continues = line.ends_with('\\');
+        if let Some(name) = line.strip_prefix("```") {
+            language = name;
+            continue;
         }
+        let command = match (language, line.strip_prefix("$ ")) {
+            ("sh", _) => line,
+            ("console", _) if continues => line,
+            ("console", Some(command)) => command,
+            _ => continue,
+        };
+        let part = command.strip_suffix('\\').unwrap_or(command);
+        match lines.last_mut() {
+            Some(last) if continues => last.push_str(part),
+            _ => lines.push(part.to_owned()),
+        }
+        continues = line.ends_with('\\');
     }
     lines
 }
@@ -164,6 +170,12 @@ mod tests {
             [words("helm x --set a={b,c} --set y=#1")]
         );
         assert_eq!(commands("printf '' > file"), [vec!["printf".to_owned(), String::new()], words("file")]);
+    }
+
+    #[test]
+    fn console_blocks_have_commands_only_after_a_prompt() {
+        let page = "```console\n$ dragnet scan \\\n    dir\ndragnet 1.0\n$ dragnet status\n```\n$ dragnet no\n";
+        assert_eq!(blocks(page), ["dragnet scan dir", "dragnet status"]);
     }
 
     #[test]

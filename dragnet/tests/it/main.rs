@@ -39,6 +39,7 @@ mod first_found;
 mod formats;
 mod full_disk;
 mod gc;
+mod guides;
 mod hash_index;
 mod hash_sets;
 mod hashes;

@@ -18,7 +18,7 @@ export LIBYARA
 BUILD := tools/libyara.sh $(CARGO) build --locked $(if $(LIBYARA),--no-default-features --features dragnet/system-libyara)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test check e2e faults servers after-test cluster bench setup build arm64 dist image install uninstall xtask env
+.PHONY: help demo test check docs e2e faults servers after-test cluster bench setup build arm64 dist image install uninstall xtask env
 
 # Where `make install` puts it; ~/.local/bin is on most people's PATH, and needs no root.
 PREFIX ?= $(HOME)/.local
@@ -43,6 +43,10 @@ test: ## run unit and integration tests; needs no root, Go, Java or Kubernetes
 check: ## check formatting, lints, docs, licences, the CRDs and protobuf compatibility
 	@tools/setup.sh check
 	@$(CARGO) --locked xtask verify --suite check
+
+docs: ## build the manual as a site with navigation and search, in target/site
+	@tools/setup.sh docs
+	@tools/site/build.sh
 
 e2e: setup ## test with Kubernetes, a browser, third-party clients and earlier releases, and fuzz; needs root
 	@$(CARGO) --locked xtask verify --suite e2e

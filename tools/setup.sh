@@ -6,6 +6,7 @@
 #   tools/setup.sh arm64    build dependencies, and the cross toolchain and QEMU of `make arm64`
 #   tools/setup.sh test     build dependencies, and the peers that `make test` compares with
 #   tools/setup.sh check    build dependencies, and the linters and the oldest Kubernetes API server of `make check`
+#   tools/setup.sh docs     only MkDocs, for `make docs`; `check` includes it
 #   tools/setup.sh servers  build dependencies, and the storage servers, Keycloak and ClamAV's clients of `make servers`
 #   tools/setup.sh          what `test` and `check` install, and what system tests and benches need: peers, foreign
 #                           clients, two S3 servers, Prometheus' own check of alerts, Spark, a Kubernetes cluster
@@ -37,6 +38,10 @@ have_venv() { python3 -c 'import ensurepip, venv' >/dev/null 2>&1; }
 # Debian names of what is missing, in `missing`.
 find_missing() {
     missing=()
+    if [ "$for" = docs ]; then
+        have python3 && have_venv || missing+=(python3-venv)
+        return 0
+    fi
     have gcc || missing+=(gcc libc6-dev)
     have g++ || missing+=(g++)
     have make || missing+=(make)
@@ -368,15 +373,15 @@ check_rust() {
 }
 
 case ${1:-everything} in
-    build | package | arm64 | test | check | servers | everything) for=${1:-everything} ;;
-    *) fail "usage: tools/setup.sh [build|package|arm64|test|check|servers]" ;;
+    build | package | arm64 | test | check | docs | servers | everything) for=${1:-everything} ;;
+    *) fail "usage: tools/setup.sh [build|package|arm64|test|check|docs|servers]" ;;
 esac
 # These include downloads and the temporary files of tests.
 case $for in
     build | package) build_gib=6 ;;
     *) build_gib=12 ;;
 esac
-[ "$(uname -s)" != Linux ] || tools/resources.sh check "$build_gib"
+[ "$(uname -s)" != Linux ] || [ "$for" = docs ] || tools/resources.sh check "$build_gib"
 if [ "$for" = arm64 ]; then
     have dpkg || fail "the cross toolchain comes from Debian's packages, so this needs Debian or a derivative"
     [ "$(dpkg --print-architecture)" != arm64 ] || fail "this machine is arm64; run make build"
@@ -390,6 +395,11 @@ if [ "${#missing[@]}" -gt 0 ]; then
     install_missing
     find_missing
     [ "${#missing[@]}" -eq 0 ] || fail "still missing after installing: ${missing[*]}"
+fi
+install_mkdocs() { install_python_tools mkdocs tools/site/requirements.txt MkDocs; }
+if [ "$for" = docs ]; then
+    install_mkdocs
+    exit 0
 fi
 check_rust
 [ "$(uname -s)" != Linux ] || [ "$for" = arm64 ] || tools/rocksdb.sh || fail "RocksDB could not be built"
@@ -413,6 +423,7 @@ install_with_npm() {
     [ "$for" != everything ] || install_ecs
 }
 install_with_pip() {
+    install_mkdocs
     install_python_tools python examples/spark/tests/requirements.txt "PySpark and the Python linters, which take about 600 MB"
     [ "$for" = everything ] || return 0
     install_python_tools schemathesis web/tests/schemathesis/requirements.txt schemathesis

@@ -13,22 +13,30 @@ const VALIDATORS: &str = "crates/formats/tests/validators";
 const MOTO: &str = "dragnet/tests/moto";
 const E2E: &str = "e2e";
 const FAMILIES: &str = "bench/families";
+const GUIDES: &str = "dragnet/tests/guides";
+const SITE: &str = "tools/site";
 
-/// Runs ruff on all Python code, and mypy on the Spark module, the schemathesis runner and the download script.
+/// The directories with Python code.
+const SOURCES: [&str; 8] = [SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES, GUIDES, SITE];
+
+/// Runs ruff on all Python code, and mypy on the Spark module, the download script and the test runners.
 pub(crate) fn check() -> Result<()> {
-    tool("ruff", &["format", "--check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES])?.run()?;
-    tool("ruff", &["check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES])?.run()?;
+    ruff(&["format", "--check"])?;
+    ruff(&["check"])?;
     let mypy_cache = path(&cache()?.join("tools/python/mypy-cache"))?;
     let sources =
         [format!("{SPARK}/dragnet_spark.py"), format!("{SCHEMATHESIS}/run.py"), format!("{FAMILIES}/fetch.py")];
-    tool("mypy", &["--strict", "--cache-dir", &mypy_cache, &sources[0], &sources[1], &sources[2]])?.run()
+    tool("mypy", &["--strict", "--cache-dir", &mypy_cache, &sources[0], &sources[1], &sources[2], GUIDES])?.run()
 }
 
 /// Applies ruff's fixes and formatting.
 pub(crate) fn fix() -> Result<()> {
-    tool("ruff", &["check", "--fix-only", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES])?
-        .run()?;
-    tool("ruff", &["format", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES])?.run()
+    ruff(&["check", "--fix-only"])?;
+    ruff(&["format"])
+}
+
+fn ruff(command: &[&str]) -> Result<()> {
+    tool("ruff", &[command, ["--no-cache"].as_slice(), SOURCES.as_slice()].concat())?.run()
 }
 
 /// Runs the Spark module's tests with PySpark and the `dragnet` binary that the build step produced.

@@ -84,7 +84,7 @@ pub(crate) enum Step {
     Crds,
     /// Run clippy with warnings as errors
     Clippy,
-    /// Build the documentation and check its links
+    /// Build the manual's site and the crates' documentation, and check their links
     Docs,
     /// Build all binaries and tests; integration tests run these binaries
     Build,
@@ -223,6 +223,7 @@ fn clippy() -> Result<()> {
 }
 
 fn docs() -> Result<()> {
+    program("tools/site/build.sh", &[]).run()?;
     let process = cargo(&["doc", "--locked", "--workspace", "--no-deps", "--quiet"]);
     // Set the same environment variables as `cargo clippy -- -D warnings`, so that cargo reuses the clippy step's
     // results instead of checking the crates again.

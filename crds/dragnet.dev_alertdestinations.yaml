@@ -334,6 +334,10 @@ spec:
                 description: URL of that corpus at the time of the approval. Another URL needs `dragnet alerts approve`.
                 nullable: true
                 type: string
+              clusterId:
+                description: ID of the Orchestrator's cluster that last had this destination.
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: Current conditions, each with a machine-readable reason and a human-readable message.

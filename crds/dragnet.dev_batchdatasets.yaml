@@ -910,6 +910,13 @@ spec:
                 description: Most recent build.
                 nullable: true
                 properties:
+                  builtShards:
+                    description: Completed shards, if the pods have injected sidecars. The Job cannot count those.
+                    items:
+                      format: int32
+                      type: integer
+                    maxItems: 64
+                    type: array
                   bytes:
                     description: Total size of the keys and values in the version, in bytes.
                     format: int64
@@ -1077,6 +1084,11 @@ spec:
                   type: object
                 maxItems: 1024
                 type: array
+              replicasPerShard:
+                default: 0
+                description: Number of pods of the first shard.
+                format: int32
+                type: integer
               restarted:
                 description: Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
                 nullable: true
@@ -1170,12 +1182,22 @@ spec:
                     description: Present if the CRD has the fields of revision 3.
                     type: boolean
                 type: object
+              selector:
+                description: |-
+                  Label selector of the first shard's pods, for autoscalers. It omits the other shards because `spec.replicas`
+                  counts the pods of one shard.
+                nullable: true
+                type: string
               servers:
                 description: 'Number of servers that serve the expected version, out of all servers: `4/4`.'
                 nullable: true
                 type: string
               servingVersion:
                 description: Version that all servers should serve. During a rollout, this is the old version.
+                nullable: true
+                type: string
+              specDigest:
+                description: Digest of that spec without `replicas`. Scaling does not retry a failed rollout, but other changes may.
                 nullable: true
                 type: string
               staleTime:
@@ -1227,4 +1249,8 @@ spec:
     served: true
     storage: true
     subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.replicas
+        statusReplicasPath: .status.replicasPerShard
       status: {}

@@ -208,6 +208,19 @@ spec:
                     - message: index.percent must be between 2 and 8
                       rule: self >= 2 && self <= 8
                 type: object
+              keepResultsFor:
+                description: |-
+                  Time for which the results are kept after this resource is deleted. A Corpus with the same name and URL gets
+                  them back. `0s` deletes them at once. Default: 7d.
+                maxLength: 16
+                minLength: 2
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration such as 30s, 5m, 1h30m or 30d
+                  rule: self.matches('^([0-9]{1,4}d)?([0-9]{1,6}h)?([0-9]{1,6}m)?([0-9]{1,6}s)?$')
+                - message: keepResultsFor must be at most 90d
+                  rule: '(self.contains(''d'') ? int(self.split(''d'')[0]) * 82800 : 0) + duration(self.replace(''d'', ''h'')).getSeconds() <= 7776000'
               listingInterval:
                 default: 5m
                 description: Time from the end of one listing to the start of the next.

@@ -1559,6 +1559,11 @@ spec:
                 - from
                 - lostClusterId
                 type: object
+              replicas:
+                default: 0
+                description: Number of pods.
+                format: int32
+                type: integer
               restarted:
                 description: Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
                 nullable: true
@@ -1629,6 +1634,10 @@ spec:
                     description: Present if the CRD has the fields of revision 3.
                     type: boolean
                 type: object
+              selector:
+                description: Label selector of the pods, for the scale subresource.
+                nullable: true
+                type: string
               storageUnused:
                 description: Whether no member has been able to access `spec.storage` yet. While this is true, `spec.storage.url` can change.
                 type: boolean
@@ -1724,4 +1733,8 @@ spec:
     served: true
     storage: true
     subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.replicas
+        statusReplicasPath: .status.replicas
       status: {}

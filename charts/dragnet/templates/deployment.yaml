@@ -26,8 +26,10 @@ spec:
         {{- include "dragnet.labels" (list . .Values.podLabels) | nindent 8 }}
       # Cluster Autoscaler does not remove a node with local volumes unless they are marked as safe to evict.
       {{- $dispensable := dict "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "tmp" }}
+      {{- /* An injected sidecar may be the first container. */}}
+      {{- $container := dict "kubectl.kubernetes.io/default-container" "operator" }}
       annotations:
-        {{- toYaml (merge (dict) .Values.podAnnotations .Values.commonAnnotations $dispensable) | nindent 8 }}
+        {{- toYaml (merge (dict) .Values.podAnnotations .Values.commonAnnotations $dispensable $container) | nindent 8 }}
     spec:
       serviceAccountName: {{ include "dragnet.serviceAccountName" . }}
       automountServiceAccountToken: true

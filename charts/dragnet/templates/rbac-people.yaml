@@ -43,7 +43,7 @@ rules:
     resources: {{ include "dragnet.platformResources" . }}
     verbs: [create, update, patch, delete]
   - apiGroups: [dragnet.dev]
-    resources: [scanworkers/scale]
+    resources: [orchestrators/scale, scanworkers/scale, batchdatasets/scale]
     verbs: [get, update, patch]
   {{- with include "dragnet.certificateOf" (list . "dragnet-admin") }}
   {{- nindent 2 . }}

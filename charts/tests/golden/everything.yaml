@@ -75,6 +75,7 @@ spec:
     metadata:
       annotations:
         cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: tmp
+        kubectl.kubernetes.io/default-container: operator
         note: seen
         owner: security@example.com
       labels:
@@ -1172,7 +1173,9 @@ rules:
 - apiGroups:
   - dragnet.dev
   resources:
+  - orchestrators/scale
   - scanworkers/scale
+  - batchdatasets/scale
   verbs:
   - get
   - update
@@ -1720,8 +1723,12 @@ apiVersion: v1
 kind: Pod
 metadata:
   annotations:
+    config.alpha.linkerd.io/proxy-enable-native-sidecar: 'true'
+    config.beta.linkerd.io/proxy-enable-native-sidecar: 'true'
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    kubectl.kubernetes.io/default-container: probe
+    sidecar.istio.io/nativeSidecar: 'true'
   labels:
     app.kubernetes.io/component: test
     app.kubernetes.io/instance: dragnet

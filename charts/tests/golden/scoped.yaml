@@ -78,6 +78,7 @@ spec:
     metadata:
       annotations:
         cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: tmp
+        kubectl.kubernetes.io/default-container: operator
       labels:
         app.kubernetes.io/component: operator
         app.kubernetes.io/instance: dragnet
@@ -1575,7 +1576,9 @@ rules:
 - apiGroups:
   - dragnet.dev
   resources:
+  - orchestrators/scale
   - scanworkers/scale
+  - batchdatasets/scale
   verbs:
   - get
   - update
@@ -2255,8 +2258,12 @@ apiVersion: v1
 kind: Pod
 metadata:
   annotations:
+    config.alpha.linkerd.io/proxy-enable-native-sidecar: 'true'
+    config.beta.linkerd.io/proxy-enable-native-sidecar: 'true'
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    kubectl.kubernetes.io/default-container: probe
+    sidecar.istio.io/nativeSidecar: 'true'
   labels:
     app.kubernetes.io/component: test
     app.kubernetes.io/instance: dragnet

@@ -133,7 +133,16 @@ fn edit_role_covers_hunts_and_admin_role_covers_infrastructure() {
     assert_eq!(resources("dragnet-operator-edit"), ["corpora", "yararulesets", "credentials", "suppressionlists"]);
     assert_eq!(
         resources("dragnet-operator-admin"),
-        ["orchestrators", "scanworkers", "batchdatasets", "sites", "alertdestinations", "scanworkers/scale"]
+        [
+            "orchestrators",
+            "scanworkers",
+            "batchdatasets",
+            "sites",
+            "alertdestinations",
+            "orchestrators/scale",
+            "scanworkers/scale",
+            "batchdatasets/scale"
+        ]
     );
 }
 

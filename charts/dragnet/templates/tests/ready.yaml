@@ -15,6 +15,11 @@ metadata:
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    kubectl.kubernetes.io/default-container: probe
+    # A mesh's proxy lets the pod end only if it is a native sidecar.
+    sidecar.istio.io/nativeSidecar: "true"
+    config.alpha.linkerd.io/proxy-enable-native-sidecar: "true"
+    config.beta.linkerd.io/proxy-enable-native-sidecar: "true"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

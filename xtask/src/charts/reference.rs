@@ -10,7 +10,7 @@ use super::crds::Crd;
 
 const HEADER: &str = "# Custom resource reference
 
-Generated from `crds/` by `cargo xtask fix`. See [the guide](../guides/kubernetes.md) for how to use the resources.
+Generated from `crds/` by `cargo xtask fix`. See [the guide](kubernetes.md) for how to use the resources.
 Fields in **bold** are required. `a[].b` is field `b` of each entry of list `a`.
 ";
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use testcluster::fixtures::{S3_NAMESPACE, credentials, restricted_namespace};
-use testcluster::{Deadline, Installation, Kubectl, SYSTEM_NAMESPACE, eventually, has_condition};
+use testcluster::{Deadline, Installation, Kubectl, SYSTEM_NAMESPACE, TimeLimit, eventually, has_condition};
 
 use crate::setup::print_diagnostics;
 
@@ -51,8 +51,13 @@ enum Cleanup {
 }
 
 impl<'w> TestContext<'w> {
-    pub(crate) fn open(installation: &'w Installation, test_name: &str, timeout: Duration) -> Result<Self> {
-        let deadline = Deadline::after(timeout * TIMEOUT_FACTOR);
+    pub(crate) fn open(
+        installation: &'w Installation,
+        test_name: &str,
+        timeout: Duration,
+        limit: TimeLimit,
+    ) -> Result<Self> {
+        let deadline = Deadline::after(limit.shorten(timeout * TIMEOUT_FACTOR));
         let name: String = test_name.replace('_', "-").chars().take(40).collect();
         let name = name.trim_end_matches('-');
         // The namespace is also the test's prefix in the bucket. An Orchestrator would not start on the data of an
@@ -138,12 +143,14 @@ impl<'w> TestContext<'w> {
         })
     }
 
-    /// Waits until a resource is ready, and not merely in the grace period of an outage or a stall.
+    /// Waits until a resource is ready with all its pods, and not merely in the grace period of an outage or a stall.
     pub(crate) fn wait_until_ready(&self, kind: &str, name: &str, seconds: u64) -> Result<Value> {
         self.wait_for(&format!("{kind} {name} is ready"), seconds, || {
             let object = self.kubectl().get(kind, name)?;
             let is_ready = has_condition(&object, "Ready", "True") && !has_condition(&object, "Interrupted", "True");
-            ensure!(is_ready, "its conditions are {}", object["status"]["conditions"]);
+            let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+            let lacks_pods = conditions.any(|one| one["type"] == "Ready" && one["reason"] == "WaitingForPods");
+            ensure!(is_ready && !lacks_pods, "its conditions are {}", object["status"]["conditions"]);
             Ok(Some(object))
         })
     }

@@ -16,11 +16,13 @@ use crate::{
     tenant_watch::{self, Target},
 };
 
+pub(super) use crate::runtime::health::is_temporary;
+
 /// Interval for polling the cluster and the Secrets. The operator cannot watch Secrets, because it lacks permission to
 /// list them.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Interval for resending an unchanged destination or feed to the orchestrator. Resending restores the secret if a user
-/// has changed it with the CLI, or if its encryption key was lost.
+/// has changed it with the CLI, and encrypts it again after a key rotation.
 const RESEND_INTERVAL: Duration = Duration::from_secs(600);
 
 /// A problem that prevents an alert destination or rule feed from working as specified.
@@ -51,10 +53,10 @@ impl Problem {
     }
 }
 
-/// Returns whether a condition's reason means that the cluster is starting, overloaded or being upgraded.
-pub(super) fn is_temporary(cause: &str) -> bool {
-    [reason::ORCHESTRATOR_UNREACHABLE, reason::ORCHESTRATOR_BUSY, reason::ORCHESTRATOR_NOT_READY, reason::UNKNOWN]
-        .contains(&cause)
+/// Returns whether the `error` of a delivery or a poll means that the key of the stored secrets has left the keyring.
+/// Sending the secrets again repairs that.
+pub(super) fn is_key_lost(error: &str) -> bool {
+    error.contains("the keyring lacks the key")
 }
 
 /// A Secret that a spec refers to.

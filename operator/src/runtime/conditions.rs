@@ -81,7 +81,11 @@ struct Merged<'a> {
 }
 
 impl Merged<'_> {
-    fn set_health(&mut self, Verdict { ready, degraded, interrupted }: Verdict) {
+    fn set_health(&mut self, Verdict { ready, degraded, interrupted, is_in_grace }: Verdict) {
+        if ready.is_none() && degraded.is_none() {
+            // The only warning is postponed, and a partial update starts no grace period.
+            return;
+        }
         let cause = degraded.clone().unwrap_or_else(|| Cause::new(reason::AS_EXPECTED, ""));
         self.set(Degraded, Some(degraded.is_some()), cause.clone());
         let Some((is_ready, shown)) = ready else {
@@ -92,13 +96,24 @@ impl Merged<'_> {
             return;
         };
         self.set(Ready, Some(is_ready), shown);
+        if is_ready && is_in_grace {
+            self.keep_ready_generation();
+        }
         self.conditions.retain(|it| it.type_ != Interrupted.as_str());
         if let Some(cause) = interrupted {
-            let since = cause.since(self.before).unwrap_or(self.now);
+            let since = health::grace::since(&cause, self.before).unwrap_or(self.now);
             self.set(Interrupted, Some(true), cause);
             if let Some(added) = self.conditions.last_mut() {
                 added.last_transition_time = Time(since);
             }
+        }
+    }
+
+    /// Lets `Ready` describe the same generation as before, so that `kubectl wait` and Argo CD wait for an edit.
+    fn keep_ready_generation(&mut self) {
+        let ready = self.conditions.iter_mut().find(|condition| condition.type_ == Ready.as_str());
+        if let (Some(ready), Some(before)) = (ready, find(self.before, Ready)) {
+            ready.observed_generation = before.observed_generation;
         }
     }
 

@@ -20,7 +20,7 @@ use kube::{Resource, ResourceExt as _};
 use super::{
     affinity,
     labels::{self, Component},
-    security_context,
+    security_context, sidecars,
 };
 use crate::config::Settings;
 
@@ -53,7 +53,11 @@ pub fn template(
     let mut labels = overrides.labels.clone();
     labels.extend(labels::labels(component, instance));
     let mut annotations = overrides.annotations.clone();
-    if component != Component::DatasetBuild {
+    if component == Component::DatasetBuild {
+        for key in sidecars::NATIVE_SIDECAR_ANNOTATIONS {
+            annotations.entry(key.to_owned()).or_insert_with(|| "true".to_owned());
+        }
+    } else {
         annotations.entry(SAFE_TO_EVICT_VOLUMES.to_owned()).or_insert_with(|| "tmp".to_owned());
     }
     let runs_our_image = spec.containers.iter().all(|container| container.image.as_ref() == Some(&settings.image));
@@ -201,6 +205,9 @@ const EXEC_FORMAT_ERROR: &str = "exec format error";
 /// `spec.storage.credentialsSecret`.
 pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str)]) -> String {
     let lower = problem.to_lowercase();
+    if problem.contains(sidecars::INJECTED_CONTAINER) {
+        return "; see that container's log, and configure its injector with spec.pods.annotations".to_owned();
+    }
     if security_context::is_cause_of(problem) {
         return "; correct spec.pods.securityContext or spec.pods.containerSecurityContext".to_owned();
     }
@@ -257,9 +264,18 @@ const MAX_OUTPUT_CHARS: usize = 600;
 /// Grace period for a pod to be created, scheduled and given a volume.
 const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(15);
 
-/// Finds the first pod that fails to start, and returns the reason that Kubernetes reports.
+/// Prefix of the scheduler's message for a pod.
+const NOT_SCHEDULED: &str = "not scheduled: ";
+
+/// Returns whether a pod's problem is a lack of nodes, which a drain causes and a node autoscaler ends.
+pub(crate) fn awaits_node(problem: &str) -> bool {
+    problem.contains(NOT_SCHEDULED) && !problem.to_lowercase().contains("persistentvolumeclaim")
+}
+
+/// Finds a pod that fails to start, and returns the reason that Kubernetes reports. Ignores terminating pods, and
+/// prefers a problem that waiting does not solve.
 pub fn startup_problem<'a>(pods: impl Iterator<Item = &'a k8s_openapi::api::core::v1::Pod>) -> Option<String> {
-    pods.into_iter().find_map(|pod| {
+    let problems = pods.filter(|pod| pod.metadata.deletion_timestamp.is_none()).filter_map(|pod| {
         let name = pod.metadata.name.as_deref().unwrap_or_default();
         let status = pod.status.as_ref()?;
         let containers =
@@ -271,18 +287,21 @@ pub fn startup_problem<'a>(pods: impl Iterator<Item = &'a k8s_openapi::api::core
             let ended = container.last_state.as_ref().and_then(|state| state.terminated.as_ref()?.message.as_deref());
             let last_line = ended.and_then(last_line).map(|line| format!("; its last output: {line}"));
             let cause = waiting.message.as_deref().unwrap_or("no details");
-            (!starting).then(|| format!("{reason}: {cause}{}", last_line.unwrap_or_default()))
+            let origin = sidecars::message_prefix(pod, &container.name);
+            (!starting).then(|| format!("{origin}{reason}: {cause}{}", last_line.unwrap_or_default()))
         });
+        let waiting = waiting.or_else(|| sidecars::blocked_start(pod, Timestamp::now()));
         let created = pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
         if created.is_some_and(|created| Timestamp::now().duration_since(created) < STARTUP_GRACE) {
             return waiting.map(|cause| format!("pod {name}: {cause}"));
         }
         let unschedulable = status.conditions.iter().flatten().find_map(|condition| {
             let stuck = condition.type_ == "PodScheduled" && condition.status == "False";
-            stuck.then(|| format!("not scheduled: {}", condition.message.as_deref().unwrap_or("no details")))
+            stuck.then(|| format!("{NOT_SCHEDULED}{}", condition.message.as_deref().unwrap_or("no details")))
         });
         waiting.or(unschedulable).map(|cause| format!("pod {name}: {cause}"))
-    })
+    });
+    problems.min_by_key(|problem| awaits_node(problem))
 }
 
 /// Returns the last line of a failed container's output, where programs print the error that ended them.

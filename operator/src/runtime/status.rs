@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{Context, Error, Watched, apply::FIELD_MANAGER, conditions, health};
 
-/// Conditions whose unhealthy state produces a Warning Event.
+/// Conditions whose unhealthy state can produce a Warning Event.
 const WARNINGS: [&str; 7] =
     ["Degraded", "CellsHealthy", "QuorumHealthy", "BackupHealthy", "StorageHealthy", "Fresh", "WebReady"];
 /// Number of times that a write is repeated because the resource has changed.
@@ -146,7 +146,7 @@ async fn publish_events<K: Resource<DynamicType = ()>>(
         } else {
             format!("{} is {}: {}", condition.type_, condition.status, condition.message)
         };
-        if is_unhealthy(condition) {
+        if is_warning(condition, after) {
             ctx.warning(object, &condition.reason, note).await;
         } else {
             ctx.event(object, &condition.reason, note).await;
@@ -185,7 +185,14 @@ fn is_timer(condition: &Condition) -> bool {
 fn is_unhealthy(condition: &Condition) -> bool {
     WARNINGS.contains(&condition.type_.as_str())
         && condition.status == if condition.type_ == "Degraded" { "True" } else { "False" }
-        && condition.reason != reason::NOT_CONFIGURED
+        && (condition.type_ == "Degraded" || !health::HARMLESS.contains(&condition.reason.as_str()))
+}
+
+/// Returns whether the Event for one of the conditions in `all` is a Warning. Only a stale dataset gets one without
+/// being degraded, so an unhealthy condition raises none while its cause is normal or within a grace period.
+fn is_warning(condition: &Condition, all: &[Condition]) -> bool {
+    let is_degraded = conditions::find(all, crd::ConditionType::Degraded).is_some_and(is_unhealthy);
+    is_unhealthy(condition) && (is_degraded || condition.reason == reason::STALE)
 }
 
 fn export_conditions<K: Resource<DynamicType = ()>, S: Serialize>(ctx: &Context, kind: Kind, object: &K, status: &S) {
@@ -218,6 +225,18 @@ mod tests {
 
     fn conditions(updates: &[ConditionUpdate], before: &[Condition]) -> Vec<Condition> {
         conditions::merge(Kind::Orchestrator, before, updates, Some(1), Timestamp::UNIX_EPOCH)
+    }
+
+    #[test]
+    fn unhealthy_condition_is_a_warning_only_on_a_degraded_resource() {
+        use crd::ConditionType::{QuorumHealthy, Ready, WebReady};
+        let warnings = |update: ConditionUpdate| {
+            let all = conditions(&[ConditionUpdate::yes(Ready, reason::AS_EXPECTED, ""), update], &[]);
+            notable_changes(&[], &all).into_iter().filter(|changed| is_warning(changed, &all)).count()
+        };
+        assert_eq!(warnings(ConditionUpdate::no(WebReady, reason::WAITING_FOR_PODS, "0 of 1")), 0);
+        assert_eq!(warnings(ConditionUpdate::no(QuorumHealthy, reason::MEMBER_UNHEALTHY, "1 of 2")), 0);
+        assert_eq!(warnings(ConditionUpdate::no(WebReady, reason::PODS_NOT_STARTING, "no image")), 1);
     }
 
     #[test]

@@ -168,8 +168,10 @@ impl Error {
         // The operator creates the keyring, but a pod gets it only after a rolling update or a refresh of its volume.
         let awaits_keyring = message.contains("has no keyring")
             || (message.contains("--keyring") && message.contains("No such file or directory"));
+        // Likewise, a router learns of a new tenant only after a refresh of its volume.
+        let awaits_site_file = message.contains("is not in the site file");
         let reason = match code {
-            Code::FailedPrecondition if awaits_keyring || message.contains("an older release") => {
+            Code::FailedPrecondition if awaits_keyring || awaits_site_file || message.contains("an older release") => {
                 reason::ORCHESTRATOR_NOT_READY
             }
             Code::FailedPrecondition | Code::NotFound if lacks_corpus => reason::REFERENCE_NOT_FOUND,
@@ -366,15 +368,22 @@ impl TenantClient {
         self.send(self.timeout(), request).await
     }
 
-    /// Deletes a corpus. A missing corpus is not an error.
-    pub(crate) async fn delete_corpus(&self, name: &str) -> Result<(), Error> {
-        let request = v1::DeleteCorpusRequest { key: Some(self.wire_key(name)) };
-        let response = self.send(self.timeout(), request).await;
-        match response {
-            Ok(v1::DeleteCorpusResponse { .. }) => Ok(()),
-            Err(error) if error.has_code(Code::NotFound) => Ok(()),
-            Err(error) => Err(error),
+    /// Deletes a corpus, and keeps its results for `keep`. A missing corpus is not an error.
+    pub(crate) async fn delete_corpus(&self, name: &str, keep: Duration) -> Result<v1::DeleteCorpusResponse, Error> {
+        let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
+        let request = v1::DeleteCorpusRequest { key: Some(self.wire_key(name)), keep_ms, discard_kept: false };
+        match self.send(self.timeout(), request).await {
+            Err(error) if error.has_code(Code::NotFound) => Ok(v1::DeleteCorpusResponse::default()),
+            response => response,
         }
+    }
+
+    /// Returns whether the results of a deleted corpus with this name and URL are kept.
+    pub(crate) async fn keeps_results(&self, name: &str, url: &str) -> Result<bool, Error> {
+        let request = v1::ListCorporaRequest { tenant: self.key.namespace.clone() };
+        let response = self.send(self.timeout(), request).await?;
+        let key = Some(self.wire_key(name));
+        Ok(response.deleted.iter().any(|deleted| deleted.key == key && deleted.url == url))
     }
 
     pub(crate) async fn corpora(&self) -> Result<BTreeMap<String, v1::Corpus>, Error> {

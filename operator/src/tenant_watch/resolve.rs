@@ -13,6 +13,7 @@ use crate::{
     pki::site::router_address,
     runtime::{
         Context, Error, Watched,
+        health::Upstream,
         orchestrators::{Unresolved, stable_addresses},
     },
 };
@@ -27,6 +28,24 @@ pub(crate) struct Reference<'a> {
     /// Whether the resource is being deleted while still registered with a Site. In that case, the operator may
     /// unregister it even if the Site no longer lists its namespace.
     pub(crate) is_leaving_site: bool,
+}
+
+impl Reference<'_> {
+    /// Returns the state of the Orchestrator or Site. If there is none, [`resolve`] reports that.
+    pub(crate) fn upstream(&self, ctx: &Context) -> Upstream {
+        let upstream = match self.site {
+            Some(site) => {
+                let key = SiteKey::new(site, self.namespace);
+                let entry = ctx.sites.get(&key.namespace, &key.name);
+                entry.and_then(|entry| entry.0.as_ref().ok().map(Upstream::of_site))
+            }
+            None => {
+                let entry = ctx.orchestrators.resolve_or_previous(self.namespace, self.orchestrator, self.previous);
+                entry.ok().and_then(|entry| entry.0.as_ref().ok().map(Upstream::of_orchestrator))
+            }
+        };
+        upstream.unwrap_or(Upstream::Serving)
+    }
 }
 
 /// The Orchestrator or Site that a resource refers to.

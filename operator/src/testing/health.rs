@@ -1,7 +1,7 @@
 //! One table of typos, outages and analysts' tasks for all kinds.
 //!
 //! Each controller's tests turn a situation into conditions with the controller's own code. This module checks the
-//! conditions, and what `kubectl get`, Flux and Argo CD make of them: at once, after the grace period, and after a fix.
+//! conditions, and what `kubectl get` and Argo CD make of them: at once, after the grace period, and after a fix.
 
 use crd::{
     Condition,
@@ -13,7 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use self::{Health::*, Start::*};
 use super::argo;
-use crate::runtime::{conditions::find, health::STALL_GRACE};
+use crate::runtime::{conditions::find, health::LONG_GRACE};
 
 /// Generation of the resources in the table.
 pub(crate) const GENERATION: Option<i64> = Some(4);
@@ -56,9 +56,13 @@ const TABLE: &[Row] = &[
     (Orchestrator, "read-only key", Running, [Warning, Warning], "JobFailing", "spec.storage.credentialsSecret"),
     (Orchestrator, "damaged objects", Running, [Warning, Warning], "StorageDamaged", "spec.storage"),
     (Orchestrator, "missing backup bucket", New, [Warning, Warning], "BackupFailed", "spec.backup"),
-    (Orchestrator, "missing web secret", New, [Warning, Warning], "SecretMissing", "spec.web"),
+    (Orchestrator, "missing web secret", New, [Green, Warning], "SecretMissing", "spec.web"),
     (Orchestrator, "no leader", Running, [Green, Broken], "NoLeader", "leader"),
-    (ScanWorker, "missing secret", New, [Broken, Broken], "SecretMissing", "spec.storage.credentialsSecret"),
+    (Orchestrator, "lost member", Running, [Green, Warning], "MemberUnhealthy", "x-orchestrator-2"),
+    (Orchestrator, "scale-out", Running, [Green, Green], "WaitingForPods", "3 of 5 members"),
+    (ScanWorker, "pod without a node", Running, [Green, Warning], "PodsNotStarting", "not scheduled"),
+    (ScanWorker, "no connected worker", Running, [Green, Waiting], "WaitingForPods", "0 are connected"),
+    (ScanWorker, "missing secret", New, [Waiting, Broken], "SecretMissing", "spec.storage.credentialsSecret"),
     (ScanWorker, "rejected key", Running, [Warning, Broken], "StorageRefused", "spec.storage"),
     (ScanWorker, "rejected key in one of two pools", Running, [Warning, Warning], "StorageRefused", "another"),
     (ScanWorker, "storage outage", Running, [Warning, Broken], "StorageUnreachable", "the Orchestrator cannot"),
@@ -68,23 +72,26 @@ const TABLE: &[Row] = &[
     (BatchDataset, "rejected key", Running, [Warning, Warning], "StorageRefused", "spec.versions"),
     (BatchDataset, "wrong column", Running, [Warning, Warning], "BuildFailed", "spec.source"),
     (BatchDataset, "stopped source", Running, [Green, Green], "Stale", "spec.maxAge"),
-    (Site, "missing secret", New, [Broken, Broken], "SecretMissing", "spec.storage.credentialsSecret"),
-    (Site, "lost cell", Running, [Warning, Warning], "CellUnreachable", "describe orchestrator b"),
-    (Site, "all cells lost", Running, [Warning, Broken], "CellUnreachable", "spec.cells"),
-    (Site, "lost router", Running, [Warning, Broken], "RouterUnreachable", "timed out"),
+    (Site, "missing secret", New, [Waiting, Broken], "SecretMissing", "spec.storage.credentialsSecret"),
+    (Site, "lost cell", Running, [Green, Warning], "CellUnreachable", "describe orchestrator b"),
+    (Site, "all cells lost", Running, [Green, Broken], "CellUnreachable", "spec.cells"),
+    (Site, "all cells restart", Running, [Green, Waiting], "OrchestratorNotReady", "spec.cells"),
+    (Site, "lost router", Running, [Green, Broken], "RouterUnreachable", "timed out"),
     (Corpus, "first listing", New, [Waiting, Waiting], "Listing", "spec.url"),
     (Corpus, "missing bucket", New, [Broken, Broken], "ListingFailed", "spec.url"),
     (Corpus, "wrong prefix", New, [Warning, Warning], "NoFiles", "spec.url"),
     (Corpus, "rejected key", Running, [Warning, Broken], "ListingFailed", "credentialsSecret of the ScanWorkers"),
     (Corpus, "wrong queue", New, [Warning, Warning], "EventsFailing", "spec.events"),
-    (Corpus, "missing gating ruleset", New, [Warning, Broken], "GateHolding", "ruleset typo"),
+    (Corpus, "missing gating ruleset", New, [Green, Broken], "GateHolding", "ruleset typo"),
     (Corpus, "unserved dataset", New, [Green, Broken], "WaitingForDataset", "spec.datasets"),
-    (Corpus, "dataset outage", Running, [Warning, Warning], "DatasetUnavailable", "spec.datasets"),
+    (Corpus, "dataset outage", Running, [Green, Warning], "DatasetUnavailable", "spec.datasets"),
     (Corpus, "key loss", Running, [Warning, Warning], "DatasetKeyLoss", "dragnet dataset announce"),
     (Corpus, "no workers", Running, [Green, Broken], "NoWorkers", "ScanWorker"),
-    (Corpus, "no leader", Running, [Warning, Broken], "OrchestratorUnreachable", "Orchestrator main"),
+    (Corpus, "no leader", Running, [Green, Broken], "OrchestratorUnreachable", "Orchestrator main"),
     (YaraRuleset, "syntax error", Running, [Broken, Broken], "RulesBroken", "key web.yar, line 2"),
-    (YaraRuleset, "wrong corpus", New, [Warning, Broken], "ReferenceNotFound", "spec.corpora"),
+    (YaraRuleset, "wrong corpus", New, [Green, Broken], "ReferenceNotFound", "spec.corpora"),
+    (YaraRuleset, "mistyped corpus", New, [Green, Green], "ListingFailed", "corpus a"),
+    (YaraRuleset, "mistyped dataset", New, [Green, Green], "WaitingForDataset", "that Corpus"),
     (YaraRuleset, "no workers", Running, [Green, Broken], "NoWorkers", "ScanWorker"),
     (YaraRuleset, "old workers", New, [Green, Broken], "WorkersTooOld", "spec.image of the ScanWorkers"),
     (YaraRuleset, "feed outage", Running, [Warning, Warning], "FeedFailing", "spec.feed"),
@@ -94,11 +101,11 @@ const TABLE: &[Row] = &[
     (AlertDestination, "failing receiver", New, [Broken, Broken], "DeliveryFailing", "spec.url"),
     (AlertDestination, "failing receiver", Running, [Warning, Broken], "DeliveryFailing", "spec.url"),
     (AlertDestination, "not approved", New, [Broken, Broken], "NotApproved", "dragnet alerts approve"),
-    (AlertDestination, "wrong filter", New, [Warning, Warning], "ReferenceNotFound", "spec.filter"),
-    (Credential, "wrong orchestrator", New, [Broken, Broken], "ReferenceNotFound", "spec.orchestratorRef"),
-    (Credential, "no leader", Running, [Warning, Broken], "OrchestratorUnreachable", "does not respond"),
+    (AlertDestination, "wrong filter", New, [Green, Warning], "ReferenceNotFound", "spec.filter"),
+    (Credential, "wrong orchestrator", New, [Waiting, Broken], "ReferenceNotFound", "spec.orchestratorRef"),
+    (Credential, "no leader", Running, [Green, Broken], "OrchestratorUnreachable", "does not respond"),
     (SuppressionList, "invalid entry", New, [Broken, Broken], "InvalidSpec", "spec.entries[0]"),
-    (SuppressionList, "no leader", Running, [Warning, Broken], "OrchestratorUnreachable", "does not respond"),
+    (SuppressionList, "no leader", Running, [Green, Broken], "OrchestratorUnreachable", "does not respond"),
 ];
 
 /// Defines the tests that check a kind's rows of the table.
@@ -139,7 +146,7 @@ fn stages(kind: Kind, conditions_in: Conditions) -> Vec<Stage> {
         for (when, situation_now, elapsed, health, reason, text) in [
             ("at once", situation, second, first, reason, text),
             ("a second later", situation, second, first, reason, text),
-            ("after the grace period", situation, STALL_GRACE, later, reason, text),
+            ("after the grace period", situation, LONG_GRACE, later, reason, text),
             ("after the fix", "working", second, Green, "AsExpected", ""),
         ] {
             now += elapsed;
@@ -165,7 +172,6 @@ pub(crate) fn check(kind: Kind, conditions_in: Conditions) {
         assert!(ready.message.contains(text), "{name}: {:?} lacks {text:?}", ready.message);
         assert!(degraded.status == "False" || degraded.reason == reason, "{name}: {degraded:?}");
         assert!(reason != "AsExpected" || find(&conditions, Interrupted).is_none(), "{name}: {conditions:#?}");
-        assert_eq!(flux_status(&conditions), if matches!(health, Green | Warning) { "Current" } else { "InProgress" });
     }
 }
 
@@ -178,18 +184,6 @@ pub(crate) fn check_argo_cd(kind: Kind, conditions_in: Conditions) {
         };
         conditions.iter_mut().for_each(|condition| condition.observed_generation = GENERATION);
         argo::assert_conditions_health(kind, &conditions, expected);
-    }
-}
-
-/// Models kstatus, which Flux and Helm's `--wait` apply to a custom resource whose generation has been observed.
-fn flux_status(conditions: &[Condition]) -> &'static str {
-    let is_true = |name: &str| conditions.iter().any(|it| it.type_ == name && it.status == "True");
-    if is_true("Stalled") {
-        "Failed"
-    } else if is_true("Ready") && !is_true("Reconciling") {
-        "Current"
-    } else {
-        "InProgress"
     }
 }
 

@@ -277,6 +277,7 @@ fn recreated_cluster_gets_new_certificates_and_keeps_its_keyring() {
     }
     assert!(keyrings[0]["metadata"]["ownerReferences"].is_null(), "the keyring outlives its Orchestrators");
     assert_eq!(keyrings[0]["data"], keyrings[1]["data"]);
+    assert_eq!(keyrings[0]["data"]["initial.key"], keyrings[0]["data"]["current.key"], "a late keyring loses no key");
 
     // Rotate the key, as the guide describes.
     let old = &keyrings[0]["data"]["current.key"];
@@ -430,7 +431,7 @@ fn a_scan_worker_gets_pods_and_follows_kubectl_scale() {
     kubectl.apply(WORKER).unwrap();
     let worker = eventually("the missing reference is reported", || {
         let worker = kubectl.get("scanworker", "pool").ok()?;
-        (condition(&worker, "Degraded")?.1 == "ReferenceNotFound").then_some(worker)
+        (condition(&worker, "Ready")?.1 == "ReferenceNotFound").then_some(worker)
     });
     assert!(worker["status"]["conditions"].to_string().contains("there is no Orchestrator in namespace default"));
 

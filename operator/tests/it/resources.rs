@@ -259,8 +259,8 @@ fn dataset_gets_servers_a_build_and_a_token() {
     assert!(wait_for_event(&kubectl, "known", "BuildJobReplaced").ends_with("with the current settings"));
 
     kubectl.patch("batchdataset", "known", &json!({ "spec": { "storageFrom": { "name": "main" } } })).unwrap();
-    let dataset = wait_for_condition(&kubectl, ("batchdataset", "known"), ("Degraded", "True", "ReferenceNotFound"));
-    assert_eq!(message(&dataset, "Degraded"), "spec.storageFrom: there is no Orchestrator main in namespace default");
+    let dataset = wait_for_condition(&kubectl, ("batchdataset", "known"), ("Ready", "False", "ReferenceNotFound"));
+    assert_eq!(message(&dataset, "Ready"), "spec.storageFrom: there is no Orchestrator main in namespace default");
     let orchestrator = json!({
         "apiVersion": "dragnet.dev/v1alpha1", "kind": "Orchestrator",
         "metadata": { "name": "main", "namespace": "default" },

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use testcluster::SYSTEM_NAMESPACE;
 use testcluster::fixtures::{CLUSTER, orchestrator, ruleset, storage, workers};
-use testcluster::{SYSTEM_NAMESPACE, has_condition};
 
 use super::volume;
 use crate::context::{TestContext, number, secs, text};
@@ -75,8 +75,8 @@ fn correct_urls(ctx: &TestContext<'_>) -> Result<()> {
 /// Checks that the false finding of a ScanWorker without the dataset ends long before the hourly retry.
 fn add_missing_dataset(ctx: &TestContext<'_>) -> Result<()> {
     wait_for_findings(ctx, &[FIRST_FILE, SECOND_FILE])?;
-    let corpus = wait_for_message(ctx, "corpus", "files", "datasets: [known]")?;
-    ensure!(has_condition(&corpus, "Degraded", "True"), "the Corpus is not degraded: {}", corpus["status"]);
+    wait_for_message(ctx, "corpus", "files", "datasets: [known]")?;
+    ctx.wait_for_condition("corpus", "files", "Degraded", "True", 60)?;
     ctx.kubectl().patch("scanworker", CLUSTER, &json!({ "spec": { "datasets": ["known"] } }))?;
     wait_for_findings(ctx, &[SECOND_FILE])?;
     ctx.wait_for_condition("corpus", "files", "Degraded", "False", 60).map(drop)

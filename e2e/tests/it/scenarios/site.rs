@@ -139,7 +139,7 @@ metadata: {name: chat}
 spec: {siteRef: {namespace: dragnet-site, name: main}, format: slack, urlFrom: {key: chat}, paused: true}
 ",
     )?;
-    let added = red.wait_for_condition("alertdestination", "chat", "Degraded", "False", 20)?;
+    let added = red.wait_until_ready("alertdestination", "chat", 20)?;
     ensure!(text(&added, "/status/site") == "dragnet-site/main", "unexpected status: {}", added["status"]);
     Ok(())
 }

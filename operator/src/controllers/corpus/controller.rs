@@ -18,10 +18,11 @@ use types::Lock as _;
 use super::{
     dependencies,
     plan::{State, StatusInputs, check_location, status},
+    rollout,
     settings::{check_queue, check_supported, is_same, is_url_corrected, request},
 };
 use crate::{
-    controllers::outbound::is_temporary,
+    controllers::{declared_policy, outbound::is_temporary},
     runtime::{
         self, Context, Error, Outcome,
         conditions::{self, ConditionUpdate},
@@ -144,6 +145,10 @@ async fn reconcile(
                     dependencies::awaits_worker(stored, Timestamp::now()) && Box::pin(client.lacks_workers()).await;
                 updates.extend(dependencies::condition_updates(stored, lacks_workers));
             }
+            if matches!(synced, Ok(None)) && !corpus.spec.paused && rollout::awaits_workers(corpus, client.key(), ctx) {
+                let message = "the corpus is added once a ScanWorker has a ready pod with all of its datasets";
+                updates.extend(health::wait(reason::WAITING_FOR_DATASET, message));
+            }
             let stored = synced.as_ref().ok().and_then(Option::as_ref);
             updates.extend(super::datasets::conditions(&corpus.spec, stored, client.key(), ctx));
             (status, updates)
@@ -164,6 +169,7 @@ async fn reconcile(
         let crd::CorpusStatus { observed_generation, orchestrator, site, .. } = status;
         status = crd::CorpusStatus { observed_generation, orchestrator, site, ..before.clone() };
     }
+    reference.upstream(ctx).amend(&mut updates);
     status.warnings = runtime::ignored::report(corpus, &mut updates);
     status.conditions =
         conditions::merge(Kind::Corpus, &before.conditions, &updates, corpus.metadata.generation, Timestamp::now());
@@ -225,18 +231,29 @@ async fn sync(
         return Ok(existing);
     }
     if existing.as_ref().is_some_and(|existing| is_url_corrected(corpus, existing)) {
-        client.delete_corpus(&key.1).await.map_err(failed)?;
+        client.delete_corpus(&key.1, Duration::ZERO).await.map_err(failed)?;
         ctx.event(corpus, "Changed", "no file was found at the previous spec.url, so the corpus is recreated").await;
         existing = None;
     }
-    let mut request = request(&corpus.spec.url, &wanted, existing.is_none());
+    if existing.is_none() && rollout::awaits_workers(corpus, client.key(), ctx) {
+        return Ok(None);
+    }
+    // A returning corpus keeps the settings that the spec omits, because the defaults could cause a rescan.
+    let is_returning = existing.is_none() && client.keeps_results(&key.1, &corpus.spec.url).await.map_err(failed)?;
+    if existing.is_none() || is_changed {
+        let applied = Box::pin(declared_policy::apply(client, ctx)).await;
+        applied.map_err(|problem| Failure::Retryable { reason: problem.reason, message: problem.message })?;
+    }
+    let mut request = request(&corpus.spec.url, &wanted, existing.is_none() && !is_returning);
     request.key = Some(v1::Key { tenant: key.0.clone(), name: key.1.clone() });
     let response = client.put_corpus(request.clone()).await.map_err(failed)?;
     let stored = request.stored(&response).map_err(|error| Failure::Rejected(error.to_string()))?;
     check_supported(&wanted, &stored)
         .map_err(|message| Failure::Retryable { reason: reason::ORCHESTRATOR_TOO_OLD, message })?;
     sent.locked().insert(key.clone(), wanted);
-    if response.created {
+    if response.created && is_returning {
+        ctx.event(corpus, "Created", "the corpus was added to the Orchestrator, with the results that were kept").await;
+    } else if response.created {
         ctx.event(corpus, "Created", "the corpus was added to the Orchestrator").await;
     } else if is_changed {
         ctx.event(corpus, "Changed", "the corpus was updated in the Orchestrator").await;
@@ -252,7 +269,8 @@ fn missing_datasets(corpus: &Corpus, namespace: &str, ctx: &Context) -> Vec<Stri
     corpus.spec.dataset_names().into_iter().filter(|name| ctx.datasets.get(namespace, name).is_none()).collect()
 }
 
-/// Removes a deleted corpus from the Orchestrator, which ends its listings and hunts, and then removes the finalizer.
+/// Removes a deleted corpus from the Orchestrator, which ends its hunts and keeps their results for a while. Then removes
+/// the finalizer.
 async fn finalize(
     corpus: &Corpus,
     before: &crd::CorpusStatus,
@@ -266,11 +284,30 @@ async fn finalize(
         let was_registered = before.orchestrator.is_some() || before.site.is_some();
         let failure = "the corpus cannot be removed";
         let cleanup = Cleanup { failure, target: &target, finalizer: FINALIZER, was_registered };
-        if let Some(blocked) = finalizer::check_cleanup(client.delete_corpus(&corpus.name_any()).await, &cleanup) {
+        let deletion = client.delete_corpus(&corpus.name_any(), corpus.spec.keep_time()).await;
+        if let Ok(response) = &deletion
+            && response.deleted
+        {
+            ctx.event(corpus, "Deleted", describe_deletion(corpus, response)).await;
+        }
+        if let Some(blocked) = finalizer::check_cleanup(deletion.map(drop), &cleanup) {
             ctx.warning(corpus, blocked.reason, blocked.message).await;
             return Ok(Outcome::After(blocked.retry_after));
         }
     }
     finalizer::remove(ctx, corpus, FINALIZER).await?;
     Ok(Outcome::Resync)
+}
+
+/// Describes what became of a deleted corpus's results, for an Event.
+fn describe_deletion(corpus: &Corpus, response: &v1::DeleteCorpusResponse) -> String {
+    let kept_until = response.kept_until_ms.and_then(|ms| Timestamp::from_second(i64::try_from(ms / 1_000).ok()?).ok());
+    let had_files = corpus.status.as_ref().is_some_and(|status| status.files > 0);
+    match kept_until {
+        Some(until) => format!("the results are kept until {until} for a Corpus with the same name and URL"),
+        None if had_files && !corpus.spec.keep_time().is_zero() => {
+            "the results were deleted, because keeping them needs a newer release of the Orchestrator".to_owned()
+        }
+        None => "the corpus was removed with its results".to_owned(),
+    }
 }

@@ -1,6 +1,6 @@
 //! Reports a Corpus whose files are scanned by workers that lack one of its datasets.
 
-use crd::{CorpusSpec, ScanWorker, reason};
+use crd::{ConditionType::Degraded, CorpusSpec, ScanWorker, reason};
 use kube::ResourceExt as _;
 use protocol::v1;
 use specs::datasets::Pool;
@@ -31,14 +31,11 @@ pub(super) fn conditions(
         }
     }
     let observed = stored.map_or(&[][..], |corpus| corpus.missing_datasets.as_slice());
-    match message(&spec.dataset_names(), &clusters, observed) {
-        Some(message) => health::warning(reason::DATASET_NOT_ON_WORKERS, message),
-        None => Vec::new(),
-    }
+    report(&spec.dataset_names(), &clusters, observed).into_iter().collect()
 }
 
 /// Returns the namespace and the names of the Orchestrators that may hold the tenant.
-fn orchestrators<'a>(tenant: &'a TenantKey, ctx: &Context) -> (&'a str, Vec<String>) {
+pub(super) fn orchestrators<'a>(tenant: &'a TenantKey, ctx: &Context) -> (&'a str, Vec<String>) {
     match &tenant.target {
         Target::Orchestrator(name) => (&tenant.namespace, vec![name.clone()]),
         Target::Site(key) => {
@@ -49,22 +46,24 @@ fn orchestrators<'a>(tenant: &'a TenantKey, ctx: &Context) -> (&'a str, Vec<Stri
     }
 }
 
-fn orchestrator_of(worker: &ScanWorker, namespace: &str, ctx: &Context) -> Option<String> {
+pub(super) fn orchestrator_of(worker: &ScanWorker, namespace: &str, ctx: &Context) -> Option<String> {
     let previous = worker.status.as_ref().and_then(|status| status.orchestrator.as_deref());
     let resolved = ctx.orchestrators.resolve_or_previous(namespace, worker.spec.orchestrator_ref.as_ref(), previous);
     resolved.ok().map(|orchestrator| orchestrator.name_any())
 }
 
-/// Describes the problem, if there is one. `observed` is the leader's report on its connected workers.
-fn message(datasets: &[String], clusters: &[Vec<Pool<'_>>], observed: &[v1::MissingDataset]) -> Option<String> {
-    specs::datasets::warning(datasets, clusters, !observed.is_empty()).or_else(|| {
-        let v1::MissingDataset { dataset, workers } = observed.first()?;
-        Some(format!(
-            "spec.datasets: the running workers ({}) lack dataset {dataset}, so findings may be false; wait until \
-             their ScanWorker has replaced them, or see its conditions",
-            workers.join(", ")
-        ))
-    })
+/// Reports the problem, if there is one. `observed` is the leader's report on its connected workers.
+fn report(datasets: &[String], clusters: &[Vec<Pool<'_>>], observed: &[v1::MissingDataset]) -> Option<ConditionUpdate> {
+    if let Some(message) = specs::datasets::warning(datasets, clusters, !observed.is_empty()) {
+        return Some(ConditionUpdate::yes(Degraded, reason::DATASET_NOT_ON_WORKERS, message));
+    }
+    let v1::MissingDataset { dataset, workers } = observed.first()?;
+    let message = format!(
+        "spec.datasets: the running workers ({}) lack dataset {dataset}, so findings may be false; wait until their \
+         ScanWorker has replaced them, or see its conditions",
+        workers.join(", ")
+    );
+    Some(health::delay(reason::DATASET_NOT_ON_WORKERS, message))
 }
 
 #[cfg(test)]
@@ -79,7 +78,7 @@ mod tests {
         let observed = [v1::MissingDataset { dataset: "known".to_owned(), workers: vec!["pool-1".to_owned()] }];
         let with = |spec: serde_json::Value, observed: &[v1::MissingDataset]| {
             let spec: crd::ScanWorkerSpec = serde_json::from_value(spec).unwrap();
-            message(&datasets, &[vec![("pool", &spec)]], observed)
+            report(&datasets, &[vec![("pool", &spec)]], observed).map(|update| update.message)
         };
         let omitted = with(json!({}), &observed).unwrap();
         assert!(omitted.ends_with("set `datasets: [known]` in the spec of ScanWorker pool"), "{omitted}");

@@ -114,7 +114,7 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
         State::Pending => ConditionUpdate::no(Ready, reason::UNKNOWN, "the corpus was sent to the Orchestrator"),
         State::Unreachable => ConditionUpdate::no(Ready, reason::ORCHESTRATOR_UNREACHABLE, unreachable()),
         State::Rejected(cause) => ConditionUpdate::no(Ready, reason::INVALID_SPEC, cause),
-        State::NeverSent => ConditionUpdate::no(
+        State::NeverSent => ConditionUpdate::yes(
             Ready,
             reason::PAUSED_BY_SPEC,
             "spec.paused is true, so the corpus has not been added to the Orchestrator",
@@ -345,6 +345,7 @@ mod tests {
         let inputs = StatusInputs { spec: &spec, generation, target: Some(&MAIN), state, missing_datasets: &[] };
         let mut updates = status(&inputs).1;
         updates.extend(super::super::dependencies::condition_updates(&corpus, situation == "no workers"));
+        health::Upstream::Serving.amend(&mut updates);
         crate::runtime::conditions::merge(crd::Kind::Corpus, before, &updates, generation, now)
     }
 

@@ -76,6 +76,7 @@ async fn reconcile(resource: &Credential, ctx: &Context, shared: &Shared) -> Res
 
     let generation = resource.metadata.generation;
     let mut updates = Vec::from(condition_updates(synced.as_ref().err()));
+    reference(resource, &resource.namespace().unwrap_or_default()).upstream(ctx).amend(&mut updates);
     status.warnings = runtime::ignored::report(resource, &mut updates);
     status.conditions = conditions::merge(Kind::Credential, &status.conditions, &updates, generation, Timestamp::now());
     status.observed_generation = generation;
@@ -101,13 +102,7 @@ async fn sync(
     // A rejected label is reported last, because it must not stop a rotation or a revocation.
     let labelled = Box::pin(secret.update_metadata()).await;
     let (namespace, previous) = (resource.namespace().unwrap_or_default(), status.orchestrator.clone());
-    let reference = Reference {
-        namespace: &namespace,
-        orchestrator: resource.spec.orchestrator_ref.as_ref(),
-        site: resource.spec.site_ref.as_ref(),
-        previous: previous.as_deref(),
-        is_leaving_site: false,
-    };
+    let reference = reference(resource, &namespace);
     let resolved = tenant_watch::resolve(ctx, clients, &reference).await.map_err(local_problem)?;
     let Resolved { target, client, .. } = match resolved {
         Ok(resolved) => resolved,
@@ -129,6 +124,17 @@ async fn sync(
     let syncer = Syncer { resource, client: &client, issuer: &issuer, blocker, secret, history, status };
     let delay = Box::pin(syncer.run()).await?;
     labelled.map(|()| delay)
+}
+
+/// Returns the fields that select the Orchestrator or Site of a Credential in `namespace`.
+fn reference<'a>(resource: &'a Credential, namespace: &'a str) -> Reference<'a> {
+    Reference {
+        namespace,
+        orchestrator: resource.spec.orchestrator_ref.as_ref(),
+        site: resource.spec.site_ref.as_ref(),
+        previous: resource.status.as_ref().and_then(|status| status.orchestrator.as_deref()),
+        is_leaving_site: false,
+    }
 }
 
 async fn issuer(ctx: &Context, role: CredentialRole, key: &TenantKey) -> Result<Issuer, Error> {
@@ -178,7 +184,8 @@ mod tests {
             "no leader" => Some(Problem::new(reason::ORCHESTRATOR_UNREACHABLE, "Orchestrator main does not respond")),
             other => panic!("unknown situation {other}"),
         };
-        let updates = condition_updates(problem.as_ref());
+        let mut updates = Vec::from(condition_updates(problem.as_ref()));
+        runtime::health::Upstream::Serving.amend(&mut updates);
         conditions::merge(Kind::Credential, before, &updates, crate::testing::health::GENERATION, now)
     }
 

@@ -12,10 +12,14 @@ use tokio_util::sync::CancellationToken;
 use super::{
     actions, references,
     request::{Secrets, pause_request, request},
+    start,
     status::{self, Synced},
 };
 use crate::{
-    controllers::outbound::{POLL_INTERVAL, Problem, SentRequests, UserSecret},
+    controllers::{
+        declared_policy,
+        outbound::{POLL_INTERVAL, Problem, SentRequests, UserSecret, is_key_lost},
+    },
     runtime::{self, Context, Error, Key, Outcome, conditions},
     tenant_watch::{
         self, Reference, Resolved, TenantClients,
@@ -66,6 +70,7 @@ async fn reconcile(
     if is_deleted {
         return finalize(resource, &status, resolved.ok(), ctx).await;
     }
+    let upstream = reference.upstream(ctx);
     finalizer::add(ctx, resource, FINALIZER).await?;
     // The status keeps its last counts while the cluster is unreachable.
     let mut synced = Synced::default();
@@ -75,6 +80,7 @@ async fn reconcile(
             synced.problem = sync(resource, &key, &resolved, ctx, sent, &mut synced.destination).await.err();
             if let Some(destination) = &synced.destination {
                 status::record(&mut status, destination, &resolved.target);
+                status.cluster_id = start::cluster_id(resolved.client.key(), ctx);
             }
             if synced.problem.is_none() {
                 actions::run(resource, &resolved.client, ctx, &mut status).await;
@@ -87,6 +93,7 @@ async fn reconcile(
     }
     let generation = resource.metadata.generation;
     let mut updates = status::condition_updates(&synced, &key.1, resource.spec.paused);
+    upstream.amend(&mut updates);
     status.warnings = runtime::ignored::report(resource, &mut updates);
     status.conditions =
         conditions::merge(Kind::AlertDestination, &status.conditions, &updates, generation, Timestamp::now());
@@ -128,20 +135,36 @@ async fn sync(
             return Err(problem);
         }
     };
-    if existing.as_ref().is_some_and(|existing| sent.is_applied(key, &wanted, &reported_settings(existing))) {
-        return Ok(());
-    }
-    let response = client.put_destination(&key.1, wanted.clone()).await.map_err(failed)?;
+    let since_ms = match existing.as_ref() {
+        Some(stored) if sent.is_applied(key, &wanted, &reported_settings(stored)) && !lacks_key(stored) => {
+            return Ok(());
+        }
+        Some(_) => None,
+        None => {
+            Box::pin(declared_policy::apply(client, ctx)).await?;
+            Box::pin(start::since_ms(resource, resolved, ctx)).await?
+        }
+    };
+    let request = v1::PutDestinationRequest { since_ms, ..wanted.clone() };
+    let response = client.put_destination(&key.1, request).await.map_err(failed)?;
     let destination = existing.insert(response.destination.unwrap_or_default());
     status::check_headers(spec, destination, target)?;
     status::check_role(spec, destination, target)?;
     sent.record(key, wanted, reported_settings(destination));
     if response.created {
-        ctx.event(resource, "Created", format!("the destination was added to {target}")).await;
+        let mut note = format!("the destination was added to {target}");
+        if since_ms.is_some() && !response.has_applied_since {
+            note.push_str(", whose release sends only later findings; set the annotation dragnet.dev/replay for all");
+        }
+        ctx.event(resource, "Created", note).await;
     } else if response.changed {
         ctx.event(resource, "Changed", format!("the destination was updated in {target}")).await;
     }
     Ok(())
+}
+
+fn lacks_key(destination: &v1::Destination) -> bool {
+    destination.status.as_ref().is_some_and(|status| is_key_lost(&status.error))
 }
 
 fn reported_settings(destination: &v1::Destination) -> ReportedSettings {

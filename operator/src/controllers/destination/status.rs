@@ -89,7 +89,7 @@ pub(super) fn condition_updates(synced: &Synced, name: &str, is_paused: bool) ->
     let pause_message = "spec.paused is true, so alerts stay pending";
     let ready = match &problem {
         Some(problem) => problem.condition(Ready, false),
-        None if is_paused => ConditionUpdate::no(Ready, reason::PAUSED_BY_SPEC, pause_message),
+        None if is_paused => ConditionUpdate::yes(Ready, reason::PAUSED_BY_SPEC, pause_message),
         None => ConditionUpdate::yes(Ready, reason::AS_EXPECTED, format!("alerts are sent to {origin}")),
     };
     let degraded = match &problem {

@@ -156,7 +156,7 @@ fn conditions_report_the_spec_first_and_then_delivery() {
     ] {
         assert_eq!(summary(synced(state, problem), false), expected);
     }
-    assert_eq!(summary(synced(DeliveryState::Paused, None), true), "PausedBySpec: Paused");
+    assert_eq!(summary(synced(DeliveryState::Paused, None), true), "PausedBySpec: Ready Paused");
     let failing = condition_updates(&synced(DeliveryState::Retrying, None), "siem", false);
     assert!(failing[0].message.starts_with("delivery to https://siem.example failed and will be retried: HTTP 503;"));
 }

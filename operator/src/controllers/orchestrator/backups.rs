@@ -101,7 +101,12 @@ impl RunningBackups {
         let before = before.filter(|before| is_for_url(before, &spec.url));
         if let Some(ended) = state.writing.try_join_next() {
             let ended = ended.unwrap_or_else(|error| Err(Error::Other(format!("the backup was not written: {error}"))));
+            let writer = state.started_at.map(|position| position.node_id);
             state.finish(ended.is_ok(), observed.now);
+            // A change of the leader interrupts a backup. The next leader repeats it.
+            if ended.is_err() && writer != observed.leader().map(|(_, leader)| leader.node_id) {
+                return (before, false);
+            }
             return (Some(ended.unwrap_or_else(|error| failed(spec, before, &error))), false);
         }
         if !state.writing.is_empty() {

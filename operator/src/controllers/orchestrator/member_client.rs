@@ -10,7 +10,7 @@ use protocol::{
 use tonic::{Code, Request, Status};
 
 use super::observed::{Member, MemberReport};
-use crate::runtime::{Error, health::OUTAGE_GRACE, orchestrators::GRPC_PORT};
+use crate::runtime::{Error, health::SHORT_GRACE, orchestrators::GRPC_PORT};
 
 /// Timeout for status requests. A slower member counts as unresponsive.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -240,7 +240,7 @@ fn failed(operation: &str, status: Status) -> Error {
 /// Returns the name and error of the jobs that have been failing for longer than the grace period of an outage.
 fn failing_jobs(response: &v1::StatusResponse) -> Vec<(String, String)> {
     let is_lasting = |job: &&v1::BackgroundJob| {
-        i128::from(response.cluster_time_ms.saturating_sub(job.failing_since_ms)) >= OUTAGE_GRACE.as_millis()
+        i128::from(response.cluster_time_ms.saturating_sub(job.failing_since_ms)) >= SHORT_GRACE.as_millis()
     };
     response.jobs.iter().filter(is_lasting).filter_map(|job| Some((job.name.clone(), job.error.clone()?))).collect()
 }

@@ -133,7 +133,9 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
         Err(error) => (Dialer::default(), Some(error)),
     };
     // Scanning works without a keyring, so a failure does not stop the reconcile.
-    if let Err(error) = Box::pin(ctx.pki.ensure_keyring(orchestrator)).await {
+    if let Err(error) = Box::pin(ctx.pki.ensure_keyring(orchestrator)).await
+        && !error.is_conflict()
+    {
         let note = format!("alert destinations and feed credentials need a keyring: {}", error.message());
         ctx.warning(orchestrator, "KeyringUnavailable", note).await;
     }

@@ -31,7 +31,7 @@ use super::{
     webhook_probe,
 };
 use crate::{
-    controllers::outbound,
+    controllers::{declared_policy, outbound},
     runtime::{self, Context, Error, Outcome, conditions, health},
     tenant_watch::{
         self, HuntStatus, Reference, Resolved, SiteUsers, TenantClient, TenantClients,
@@ -139,7 +139,7 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
     let report = checked.rules.as_ref().map(|entry| Arc::clone(&entry.report)).unwrap_or_default();
     let mut desired = Desired::new(&ruleset.spec, report.digest, now);
     let unapplied = match &resolved {
-        Ok(resolved) => Box::pin(overrides::sync(ruleset, &key.1, resolved, ctx)).await.err(),
+        Ok(resolved) => Box::pin(overrides::sync(ruleset, &key.1, &resolved.client, ctx)).await.err(),
         Err(_) => None,
     };
     let is_held = unapplied.as_ref().is_some_and(|unapplied| unapplied.holds_rules);
@@ -171,6 +171,9 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
                     }
                 },
                 Err(Failure::Rejected(rejection)) => checked.rules = Err(rejection),
+                Err(Failure::Policy(outbound::Problem { reason, message })) => {
+                    unreachable = Some(Unreachable { reason, message });
+                }
                 Err(Failure::CompilerBusy) => return Ok(Outcome::After(BUSY_REQUEUE_DELAY)),
                 Err(Failure::Runtime(error)) => return Err(error),
             }
@@ -222,6 +225,7 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
         let valid = updates.iter_mut().filter(|it| it.condition == crd::ConditionType::RulesValid);
         valid.for_each(|update| update.message.push_str(webhook_probe::NOT_CALLED_HINT));
     }
+    reference.upstream(ctx).amend(&mut updates);
     let mut ignored = runtime::ignored::report(ruleset, &mut updates);
     if let Ok(entry) = &checked.rules {
         ignored.extend(runtime::ignored::report_all(&entry.ignored, &mut updates));
@@ -347,6 +351,8 @@ struct Synced {
 enum Failure {
     Cluster(tenant_watch::Error),
     Rejected(Rejection),
+    /// The tenant's suppressions cannot be put into effect yet.
+    Policy(outbound::Problem),
     /// Another ruleset of the namespace is being compiled.
     CompilerBusy,
     Runtime(Error),
@@ -377,6 +383,9 @@ async fn sync(
     let existing = match plan.step {
         None => existing,
         Some(Step::SetState(state)) => {
+            if state == v1::RulesetState::Active {
+                Box::pin(declared_policy::apply_suppressions(client, ctx)).await.map_err(Failure::Policy)?;
+            }
             client.set_ruleset_state(&key.1, state).await?;
             let (event_reason, note) = match state {
                 v1::RulesetState::Paused => ("Paused", "scanning is paused until spec.paused is false"),
@@ -428,6 +437,7 @@ async fn push(
             true => Failure::Rejected(Rejection { reason: reason::RULES_BROKEN, message: error.to_string() }),
             false => Failure::Runtime(Error::Other(format!("failed to split rules: {error}"))),
         })?;
+    Box::pin(declared_policy::apply_suppressions(client, ctx)).await.map_err(Failure::Policy)?;
     let (artifact, corpora) = (std::mem::take(&mut split.bytes), ruleset.spec.corpora.clone());
     Ok(client.put_ruleset(&key.1, artifact, corpora, ruleset.spec.priority_class, ruleset.spec.existing).await?)
 }

@@ -39,6 +39,7 @@ use crate::{
     },
     runtime::{
         self, Context, Error, Outcome, affinity, apply,
+        health::Upstream,
         labels::{self, Component},
         network_policies,
         orchestrators::{Unresolved, stable_addresses},
@@ -221,6 +222,7 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, state: &ControllerState) 
         worker: &worker,
         deployment: deployment.as_deref(),
         orchestrator: orchestrator.as_ref().and_then(|it| it.metadata.name.as_deref()),
+        upstream: orchestrator.as_ref().map_or(Upstream::Serving, Upstream::of_orchestrator),
         sessions: pool_load.as_ref().map(|pool_load| (pool_load.sessions, pool_load.files_per_second)),
         backlog: pool_load.as_ref().map(|pool_load| round_down(pool_load.waiting)),
         recommendation,

@@ -9,7 +9,7 @@ use super::{memory::Shortage, scaling::Recommendation};
 use crate::runtime::{
     Error,
     conditions::{self, ConditionUpdate},
-    health,
+    health::{self, Availability, PodGroup, Upstream},
     labels::{self, Component},
     orchestrators::Unresolved,
     pods::problem_reason,
@@ -21,6 +21,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) deployment: Option<&'a Deployment>,
     /// Name of the Orchestrator, if it was resolved.
     pub(crate) orchestrator: Option<&'a str>,
+    pub(crate) upstream: Upstream,
     /// The number of worker sessions and the scan rate in files per second, or `None` if the Orchestrator does not
     /// respond.
     pub(crate) sessions: Option<(i32, i64)>,
@@ -49,6 +50,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> ScanWorkerStatus {
     let generation = worker.metadata.generation;
     let deployed = inputs.deployment.and_then(|deployment| deployment.status.clone()).unwrap_or_default();
     let mut updates = condition_updates(inputs);
+    inputs.upstream.amend(&mut updates);
     let warnings = crate::runtime::ignored::report(worker, &mut updates);
     ScanWorkerStatus {
         observed_generation: generation,
@@ -80,23 +82,11 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
 
     let ready_update = if let Some(unresolved) = unresolved {
         ConditionUpdate::no(ConditionType::Ready, unresolved.reason, unresolved.message.clone())
-    } else if ready >= wanted && (sessions >= wanted || wanted == 0) && inputs.sessions.is_some() {
-        ConditionUpdate::yes(
-            ConditionType::Ready,
-            reason::AS_EXPECTED,
-            format!("{ready} of {wanted} pods are ready and connected"),
-        )
     } else if inputs.sessions.is_none() {
         let message = "the Orchestrator does not respond; see its conditions".to_owned();
         ConditionUpdate::no(ConditionType::Ready, reason::ORCHESTRATOR_UNREACHABLE, message)
     } else {
-        let message = format!("{ready} of {wanted} pods are ready, {sessions} are connected");
-        // The pool is ready if at least 75% of its pods are.
-        if ready > 0 && wanted > 0 && ready.saturating_mul(4) >= wanted.saturating_mul(3) && sessions > 0 {
-            ConditionUpdate::yes(ConditionType::Ready, reason::WAITING_FOR_PODS, message)
-        } else {
-            ConditionUpdate::no(ConditionType::Ready, reason::WAITING_FOR_PODS, message)
-        }
+        readiness(ready, sessions, wanted)
     };
 
     let progressing = if inputs.staged {
@@ -108,12 +98,15 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
             reason::ROLLING,
             format!("{updated} of {wanted} pods are up to date"),
         )
-    } else if deployed.replicas.unwrap_or(0) != wanted || ready < wanted {
+    } else if deployed.replicas.unwrap_or(0) != wanted {
         ConditionUpdate::yes(
             ConditionType::Progressing,
             reason::SCALING,
             format!("scaling from {} to {wanted} pods", deployed.replicas.unwrap_or(0)),
         )
+    } else if ready < wanted {
+        let message = format!("{ready} of {wanted} pods are ready");
+        ConditionUpdate::yes(ConditionType::Progressing, reason::WAITING_FOR_PODS, message)
     } else {
         ConditionUpdate::no(ConditionType::Progressing, reason::AS_EXPECTED, "")
     };
@@ -146,6 +139,19 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
         updates.extend(health::warning(reason::INSUFFICIENT_MEMORY, shortage.message.clone()));
     }
     updates
+}
+
+/// Returns the report for `Ready`, given the numbers of ready, connected and wanted pods.
+fn readiness(ready: i32, sessions: i32, wanted: i32) -> ConditionUpdate {
+    let count = |pods: i32| usize::try_from(pods).unwrap_or(0);
+    let workers = PodGroup { serving: count(ready.min(sessions)), needed: 1, wanted: count(wanted) };
+    let message = format!("{ready} of {wanted} pods are ready, {sessions} are connected");
+    match Availability::of(&[workers]) {
+        // Work only queues while workers reconnect to a new leader, or while the first pod starts.
+        Availability::Unavailable => health::gap(reason::WAITING_FOR_PODS, message),
+        Availability::Partial => Availability::Partial.report(message),
+        Availability::Full => Availability::Full.report(format!("{ready} of {wanted} pods are ready and connected")),
+    }
 }
 
 fn scaling(inputs: &StatusInputs<'_>) -> ConditionUpdate {
@@ -251,6 +257,7 @@ mod tests {
                 worker: &self.worker,
                 deployment: self.deployment.as_ref(),
                 orchestrator: Some("main"),
+                upstream: Upstream::Serving,
                 sessions: self.sessions,
                 backlog: self.sessions.map(|_| 1_200),
                 recommendation: self.recommendation,
@@ -293,6 +300,11 @@ mod tests {
             "rejected key" | "rejected key in one of two pools" => errors.of_worker = "403 Forbidden".to_owned(),
             "storage outage" => (errors.of_leader, errors.of_worker) = ("timed out".to_owned(), "timed out".to_owned()),
             "no leader" => scenario.sessions = None,
+            "pod without a node" => {
+                scenario.problem = Some("pod y-1: not scheduled: 1 node(s) were unschedulable".to_owned());
+                (scenario.deployed().ready_replicas, scenario.sessions) = (Some(1), Some((1, 0)));
+            }
+            "no connected worker" => scenario.sessions = Some((0, 0)),
             other => panic!("unknown situation {other}"),
         }
         scenario.storage = errors.condition_updates(!situation.ends_with("two pools"));
@@ -326,6 +338,8 @@ mod tests {
         (scaling.deployed().replicas, scaling.deployed().ready_replicas) = (Some(6), Some(4));
         assert!(scaling.conditions().contains("Progressing+Scaling"), "{}", scaling.conditions());
         assert_eq!(scaling.message(ConditionType::Progressing), "scaling from 6 to 4 pods");
+        (scaling.deployed().replicas, scaling.deployed().ready_replicas) = (Some(4), Some(3));
+        assert_eq!(scaling.message(ConditionType::Progressing), "3 of 4 pods are ready");
         let staged = Scenario { staged: true, ..Scenario::new(json!({ "replicas": 4 })) };
         assert!(staged.conditions().contains("Progressing+UpgradeStaged"), "{}", staged.conditions());
         let changed = Scenario { outdated: true, ..Scenario::new(json!({ "replicas": 4 })) };
@@ -340,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn pool_is_ready_with_three_quarters_of_its_pods() {
+    fn pool_is_ready_with_one_worker() {
         let ready = |pods| {
             let mut scenario = Scenario::new(json!({ "replicas": 4 }));
             scenario.deployed().ready_replicas = Some(pods);
@@ -348,7 +362,7 @@ mod tests {
             scenario.conditions().split(' ').next().unwrap().to_owned()
         };
         assert_eq!(
-            [ready(4), ready(3), ready(2)],
+            [ready(4), ready(1), ready(0)],
             ["Ready+AsExpected", "Ready+WaitingForPods", "Ready-WaitingForPods"]
         );
         let unconnected = Scenario { sessions: Some((0, 0)), ..Scenario::new(json!({ "replicas": 4 })) };
@@ -359,7 +373,7 @@ mod tests {
     fn unreachable_orchestrator_suspends_autoscaling() {
         let mut unreachable = Scenario { sessions: None, ..Scenario::autoscaled(None) };
         assert!(
-            unreachable.conditions().ends_with("ScalingActive-OrchestratorUnreachable"),
+            unreachable.conditions().contains("ScalingActive-OrchestratorUnreachable"),
             "{}",
             unreachable.conditions()
         );
@@ -408,13 +422,10 @@ mod tests {
             Unresolved { reason: reason::REFERENCE_NOT_FOUND, message: "there is no BatchDataset".to_owned() };
         let unresolved = Scenario { unresolved: vec![missing], ..good() };
         let formatted = unresolved.conditions();
-        assert!(
-            formatted.contains("Ready-ReferenceNotFound") && formatted.contains("Degraded+ReferenceNotFound"),
-            "{formatted}"
-        );
+        assert!(formatted.starts_with("Ready-ReferenceNotFound"), "{formatted}");
         let problem = "pod y-0: CreateContainerConfigError: secret \"keys\" not found".to_owned();
         let keyless = Scenario { problem: Some(problem), ..good() };
-        assert!(keyless.conditions().contains("Degraded+SecretMissing"), "{}", keyless.conditions());
+        assert!(keyless.conditions().starts_with("Ready+SecretMissing"), "{}", keyless.conditions());
         let (kind, name, by) = ("Deployment".to_owned(), "y-scan-worker".to_owned(), "somebody".to_owned());
         let taken = Scenario { failed: Some(Error::NameTaken { kind, name, by }), ..good() };
         assert!(taken.conditions().contains("Degraded+NameTaken"), "{}", taken.conditions());

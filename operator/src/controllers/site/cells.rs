@@ -3,7 +3,7 @@
 use crd::{Access, Orchestrator, Site, reason};
 use kube::ResourceExt as _;
 
-use crate::runtime::{Context, orchestrators::Unresolved};
+use crate::runtime::{Context, health::Upstream, orchestrators::Unresolved};
 
 /// Problems with a Site's cells. Holds only the first problem of each kind.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -20,6 +20,17 @@ pub(super) fn check(ctx: &Context, site: &Site) -> Problems {
     let orchestrators: Vec<_> = orchestrators.iter().filter_map(|it| it.0.as_ref().ok()).collect();
     let sites: Vec<_> = sites.iter().filter_map(|it| it.0.as_ref().ok()).collect();
     problems(site, &orchestrators, &sites)
+}
+
+/// Returns the names of the cells whose Orchestrators are not ready, although nothing is wrong with them.
+pub(super) fn starting(ctx: &Context, site: &Site) -> Vec<String> {
+    let namespace = site.namespace().unwrap_or_default();
+    let is_starting = |name: &String| {
+        let entry = ctx.orchestrators.get(&namespace, name);
+        let state = entry.and_then(|entry| entry.0.as_ref().ok().map(Upstream::of_orchestrator));
+        matches!(state, Some(Upstream::Starting(_)))
+    };
+    site.spec.cells.iter().map(|cell| cell.name.clone()).filter(is_starting).collect()
 }
 
 /// Returns the problems of `site`, given the Orchestrators and Sites of its namespace.

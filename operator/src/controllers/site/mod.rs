@@ -66,6 +66,7 @@ async fn reconcile(stored: &Site, ctx: &Context) -> Result<Outcome, Error> {
     let observed = Observed {
         invalid: file.err(),
         unsuitable_cell: cells.unsuitable,
+        starting_cells: cells::starting(ctx, &site),
         failed: failed.as_ref(),
         router,
         controller,

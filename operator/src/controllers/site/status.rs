@@ -12,6 +12,7 @@ use super::pins::Pins;
 use crate::runtime::{
     Error,
     conditions::{self, ConditionUpdate},
+    health,
     orchestrators::Unresolved,
     pods::problem_reason,
     stateless::Workload,
@@ -26,6 +27,8 @@ pub(super) struct Observed<'a> {
     /// Reason why the spec was not applied.
     pub(super) invalid: Option<Unresolved>,
     pub(super) unsuitable_cell: Option<Unresolved>,
+    /// Names of the cells whose Orchestrators are not ready, although nothing is wrong with them.
+    pub(super) starting_cells: Vec<String>,
     pub(super) failed: Option<&'a Error>,
     pub(super) router: Workload,
     pub(super) controller: Workload,
@@ -118,6 +121,9 @@ fn ready(observed: &Observed<'_>, status: &SiteStatus) -> ConditionUpdate {
              every cell; see the pods' logs",
         ),
         (Err(error), None) => ConditionUpdate::no(Ready, reason::ROUTER_UNREACHABLE, error.clone()),
+        (Ok(_), _) if serving == 0 && observed.starting_cells.len() == status.cells.len() => {
+            health::gap(reason::ORCHESTRATOR_NOT_READY, "waiting for the Orchestrators of spec.cells")
+        }
         (Ok(_), _) if serving == 0 => {
             ConditionUpdate::no(Ready, reason::CELL_UNREACHABLE, "no cell of spec.cells responds")
         }
@@ -147,7 +153,8 @@ fn progressing(site: &Site, observed: &Observed<'_>, status: &SiteStatus) -> Con
 fn degraded(site: &Site, observed: &Observed<'_>, status: &SiteStatus) -> ConditionUpdate {
     let yes = |reason, message: &str| ConditionUpdate::yes(Degraded, reason, message);
     // A cell that has not joined yet is still starting.
-    let lost_cell = status.cells.iter().find(|cell| !cell.ready && cell.kind.is_some());
+    let is_starting = |cell: &SiteCellStatus| cell.kind.is_none() || observed.starting_cells.contains(&cell.name);
+    let lost_cell = status.cells.iter().find(|cell| !cell.ready && !is_starting(cell));
     let blocked = open_moves(status).find_map(|(tenant, open)| Some((&tenant.name, open.error.as_ref()?)));
     if let Some(error) = observed.failed.filter(|error| !error.is_conflict()) {
         let reason = if matches!(error, Error::NameTaken { .. }) { reason::NAME_TAKEN } else { reason::API_REFUSED };

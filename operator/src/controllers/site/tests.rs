@@ -66,6 +66,7 @@ fn status_at(site: &Site, now: Timestamp, change: impl FnOnce(&mut Observed<'_>)
     let mut observed = Observed {
         invalid: None,
         unsuitable_cell: None,
+        starting_cells: Vec::new(),
         failed: None,
         router: workload.clone(),
         controller: workload,
@@ -184,7 +185,9 @@ fn starting() -> SiteStatus {
 }
 
 fn with_lost_cell() -> SiteStatus {
-    status_after(&running(), |it| it.placement.as_mut().unwrap().cells[1].error = "refused".to_owned())
+    let lose = |observed: &mut Observed<'_>| observed.placement.as_mut().unwrap().cells[1].error = "refused".to_owned();
+    let interrupted = Site { status: Some(status_after(&running(), lose)), ..running() };
+    status_at(&interrupted, Timestamp::UNIX_EPOCH + crate::runtime::health::LONG_GRACE, lose)
 }
 
 #[test]
@@ -213,7 +216,7 @@ fn lost_cell_degrades_a_site_that_stays_ready() {
 #[test]
 fn unreachable_router_keeps_the_last_known_tenants() {
     let status = status_after(&running(), |observed| observed.placement = Err("timed out".to_owned()));
-    assert_eq!(summary(&status), ["True RouterUnreachable", "False AsExpected", "True RouterUnreachable"]);
+    assert_eq!(summary(&status), ["True RouterUnreachable", "False AsExpected", "False AsExpected"]);
     assert_eq!(status.tenants, running().status.unwrap().tenants);
 }
 
@@ -243,6 +246,10 @@ fn conditions_in(situation: &str, before: &[crd::Condition], now: Timestamp) -> 
             observed.placement = Err("no router pod is ready".to_owned());
         }
         "lost cell" => observed.placement.as_mut().unwrap().cells[1].error = "refused".to_owned(),
+        "all cells restart" => {
+            observed.placement.as_mut().unwrap().cells.iter_mut().for_each(|cell| cell.error = "refused".to_owned());
+            observed.starting_cells = vec!["a".to_owned(), "b".to_owned()];
+        }
         "all cells lost" => {
             observed.placement.as_mut().unwrap().cells.iter_mut().for_each(|cell| cell.error = "refused".to_owned());
         }

@@ -24,7 +24,7 @@ use crate::{
         self, Context, Error, Key, Outcome,
         conditions::{self, ConditionUpdate},
     },
-    tenant_watch::{self, Reference, Resolved, Target, TenantClients},
+    tenant_watch::{self, Reference, Resolved, Target, TenantClient, TenantClients},
 };
 
 /// Interval for detecting users' changes and expired entries.
@@ -68,6 +68,7 @@ async fn reconcile(
         Err(unresolved) => Some(Problem::new(unresolved.reason, unresolved.message)),
     };
     let mut updates = Vec::from(condition_updates(problem.as_ref(), &status));
+    reference(list, &namespace).upstream(ctx).amend(&mut updates);
     status.warnings = runtime::ignored::report(list, &mut updates);
     status.conditions =
         conditions::merge(Kind::SuppressionList, &status.conditions, &updates, generation, Timestamp::now());
@@ -108,10 +109,15 @@ async fn sync(
     let stored = client.suppressions(tenant).await.map_err(failed)?;
     (status.orchestrator, status.site) = (target.orchestrator(), target.site());
     let plan = plan::apply(&name, &entries, &stored);
-    for entry in plan.put {
-        client.put_suppression(tenant, &entry.target, &entry.reason, entry.expires_at).await.map_err(failed)?;
-    }
+    put_entries(client, &plan.put).await.map_err(failed)?;
     (status.active, status.expired, status.held_by_users) = (plan.active, plan.expired, plan.held_by_users);
+    Ok(())
+}
+
+pub(super) async fn put_entries(client: &TenantClient, entries: &[&plan::Entry]) -> Result<(), tenant_watch::Error> {
+    for entry in entries {
+        client.put_suppression(&client.key().namespace, &entry.target, &entry.reason, entry.expires_at).await?;
+    }
     Ok(())
 }
 

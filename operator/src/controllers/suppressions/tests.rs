@@ -109,7 +109,8 @@ fn conditions_in(situation: &str, before: &[crd::Condition], now: jiff::Timestam
         "no leader" => Some(Problem::new(reason::ORCHESTRATOR_UNREACHABLE, "Orchestrator main does not respond")),
         other => panic!("unknown situation {other}"),
     };
-    let updates = super::condition_updates(problem.as_ref(), &crd::SuppressionListStatus::default());
+    let mut updates = Vec::from(super::condition_updates(problem.as_ref(), &crd::SuppressionListStatus::default()));
+    crate::runtime::health::Upstream::Serving.amend(&mut updates);
     crate::runtime::conditions::merge(
         crd::Kind::SuppressionList,
         before,

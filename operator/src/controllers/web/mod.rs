@@ -112,7 +112,12 @@ impl<K: Owner + Debug> Server<'_, K> {
             None if self.is_paused => Ok(paused()),
             None => self.remove(ctx).await.map(|()| not_configured()),
         };
-        let update = result.unwrap_or_else(|error| failed(&error));
+        let update = match result {
+            Ok(update) => update,
+            // The next reconcile sees the concurrent write.
+            Err(error) if error.is_conflict() => return,
+            Err(error) => failed(&error),
+        };
         let generation = self.owner.meta().generation;
         *all = conditions::merge(self.component.kind(), all, &[update], generation, Timestamp::now());
     }

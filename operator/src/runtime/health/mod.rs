@@ -4,51 +4,47 @@
 //! |---|---|---|---|
 //! | [`fault`] | the resource cannot do its job | false | true |
 //! | [`warning`] | it works, but its configuration or a dependency is wrong | unchanged | true |
-//! | [`wait`] | it is starting, paused or expired | false | unchanged |
-//! | [`stall`] | work is held up, which is normal for a while | false after the grace period | true after it |
+//! | [`wait`] | it is starting | false, unless it is paused | unchanged |
+//! | [`gap`] | it may not work at the moment, which is normal | false after the grace period | unchanged |
+//! | [`delay`] | a part of it is held up, which is normal for a while | unchanged | true after the grace period |
+//! | [`stall`] | its work is held up, which is normal for a while | false after the grace period | true after it |
 //! | [`note`] | it works, and a user has a task | unchanged | unchanged |
 //!
 //! A controller may make any number of reports, and [`conditions::merge`](super::conditions::merge) combines them. An
 //! update that sets `Ready` to false is a wait, one that sets `Degraded` to true is a warning, and both with the same
 //! reason are a fault. `Ready` gets the reason of the worst report, because `kubectl get` prints that reason.
 //!
-//! The condition `Interrupted` records when a grace period began, so that a restart of the operator does not extend it.
+//! Some reasons get a [`grace`] period whichever controller reports them. [`Availability`] judges pods, and
+//! [`Upstream`] judges failed calls to an Orchestrator or Site.
 
+mod availability;
+pub(super) mod grace;
 #[cfg(test)]
 mod tests;
+mod upstream;
 
 use std::time::Duration;
 
 use crd::{
     Condition,
-    ConditionType::{self, BackupHealthy, Degraded, Fresh, Interrupted, Ready, StorageHealthy, WebReady},
+    ConditionType::{self, BackupHealthy, Degraded, Fresh, Interrupted, Paused, Ready, StorageHealthy, WebReady},
     reason,
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::conditions::{ConditionUpdate, find};
 
-/// Time for which a ready resource stays ready during an outage. It outlasts an election or the restart of a pod.
-pub(crate) const OUTAGE_GRACE: SignedDuration = SignedDuration::from_secs(30);
-/// Time after which a stall becomes a fault. It leaves time to start a node for a worker.
-pub(crate) const STALL_GRACE: SignedDuration = SignedDuration::from_mins(5);
+pub(crate) use availability::{Availability, PodGroup};
+#[cfg(test)]
+pub(crate) use grace::LONG_GRACE;
+pub(crate) use grace::SHORT_GRACE;
+pub(crate) use upstream::{Upstream, is_temporary};
+
 /// Maximum interval between the reconciles of a resource that is `Interrupted`.
 const INTERRUPTED_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Reasons that describe the outage of a dependency, which may end without a change to any resource.
-const OUTAGES: [&str; 9] = [
-    reason::NO_LEADER,
-    reason::ORCHESTRATOR_UNREACHABLE,
-    reason::ORCHESTRATOR_BUSY,
-    reason::ROUTER_UNREACHABLE,
-    reason::CELL_UNREACHABLE,
-    reason::STORAGE_REFUSED,
-    reason::STORAGE_UNREACHABLE,
-    reason::LISTING_FAILED,
-    reason::DELIVERY_FAILING,
-];
 /// Reasons for which a specific condition, such as `WebReady`, is false although nothing is wrong.
-const HARMLESS: [&str; 3] = [reason::NOT_CONFIGURED, reason::WAITING_FOR_PODS, reason::PAUSED_BY_SPEC];
+pub(super) const HARMLESS: [&str; 3] = [reason::NOT_CONFIGURED, reason::WAITING_FOR_PODS, reason::PAUSED_BY_SPEC];
 
 /// Reports that the resource cannot do its job.
 pub(crate) fn fault(reason: &'static str, message: impl Into<String>) -> Vec<ConditionUpdate> {
@@ -66,7 +62,18 @@ pub(crate) fn wait(reason: &'static str, message: impl Into<String>) -> Vec<Cond
     vec![ConditionUpdate::no(Ready, reason, message)]
 }
 
-/// Reports that work is held up. It becomes a fault if it lasts for [`STALL_GRACE`].
+/// Reports a wait through which a ready resource stays ready for a short grace period, or for the long one if there is
+/// a [`delay`] with the same reason.
+pub(crate) fn gap(reason: &'static str, message: impl Into<String>) -> ConditionUpdate {
+    ConditionUpdate { condition: Ready, status: None, reason, message: message.into() }
+}
+
+/// Reports a problem that becomes a warning if it lasts for [`grace::LONG_GRACE`].
+pub(crate) fn delay(reason: &'static str, message: impl Into<String>) -> ConditionUpdate {
+    ConditionUpdate { condition: Degraded, status: None, reason, message: message.into() }
+}
+
+/// Reports that work is held up. It becomes a fault if it lasts for [`grace::LONG_GRACE`].
 pub(crate) fn stall(reason: &'static str, message: impl Into<String>) -> Vec<ConditionUpdate> {
     vec![ConditionUpdate::yes(Interrupted, reason, message)]
 }
@@ -98,18 +105,6 @@ impl Cause {
         Self { reason: reason.to_owned(), message: message.to_owned() }
     }
 
-    fn is_outage(&self) -> bool {
-        OUTAGES.contains(&self.reason.as_str())
-    }
-
-    /// Returns when this outage or stall began, or `None` if it is new. An outage that follows a stall has its own grace
-    /// period, and so has a stall that follows an outage.
-    pub(super) fn since(&self, before: &[Condition]) -> Option<Timestamp> {
-        let previous = find(before, Interrupted)?;
-        let is_same = OUTAGES.contains(&previous.reason.as_str()) == self.is_outage();
-        is_same.then_some(previous.last_transition_time.0)
-    }
-
     /// Appends the message of `other`, unless this message already includes it.
     fn mention(&mut self, other: &Self) {
         if !self.message.contains(&other.message) {
@@ -126,6 +121,8 @@ pub(super) struct Verdict {
     /// `None` if the resource is not degraded.
     pub(super) degraded: Option<Cause>,
     pub(super) interrupted: Option<Cause>,
+    /// Whether the resource is ready only because it was before, so that its current spec may not be in effect.
+    pub(super) is_in_grace: bool,
 }
 
 /// A controller's reports by their effect, each in the order in which they were made.
@@ -137,8 +134,16 @@ struct Reports {
     blockers: Vec<Cause>,
     /// Warnings and faults.
     warnings: Vec<Cause>,
+    gaps: Vec<Cause>,
+    delays: Vec<Cause>,
     stalls: Vec<Cause>,
     notes: Vec<Cause>,
+    /// Warnings and delays that are within their grace periods.
+    postponed: Vec<Cause>,
+    /// The description of the pause, if the spec asks for one.
+    paused: Option<Cause>,
+    /// Whether a grace period has excused an outage or a gap.
+    is_in_grace: bool,
 }
 
 /// Applies the rule. `specific` has the current values of the kind's other conditions, and `before` is the previous
@@ -152,9 +157,10 @@ pub(super) fn decide(
 ) -> Verdict {
     let mut reports = Reports::new(updates);
     reports.add_specific(specific);
-    let interrupted = reports.apply_grace(before, generation, now);
-    let degraded = reports.degraded();
-    Verdict { ready: reports.ready(degraded.as_ref()), degraded, interrupted }
+    let interrupted = reports.apply_grace(&grace::History { before, generation, now });
+    let degraded = reports.worst(&reports.warnings);
+    let problem = degraded.clone().or_else(|| reports.worst(&reports.postponed));
+    Verdict { ready: reports.ready(problem.as_ref()), degraded, interrupted, is_in_grace: reports.is_in_grace }
 }
 
 impl Reports {
@@ -162,12 +168,15 @@ impl Reports {
         let mut reports = Self::default();
         for update in updates {
             let cause = Cause::new(update.reason, &update.message);
-            match (update.condition, update.status == Some(true)) {
-                (Ready, true) => _ = reports.working.get_or_insert(cause),
-                (Ready, false) => reports.blockers.push(cause),
-                (Degraded, true) => reports.warnings.push(cause),
-                (Degraded, false) if update.reason != reason::AS_EXPECTED => reports.notes.push(cause),
-                (Interrupted, true) => reports.stalls.push(cause),
+            match (update.condition, update.status) {
+                (Ready, Some(true)) => _ = reports.working.get_or_insert(cause),
+                (Ready, Some(false)) => reports.blockers.push(cause),
+                (Ready, None) => reports.gaps.push(cause),
+                (Degraded, Some(true)) => reports.warnings.push(cause),
+                (Degraded, Some(false)) if update.reason != reason::AS_EXPECTED => reports.notes.push(cause),
+                (Degraded, None) => reports.delays.push(cause),
+                (Interrupted, Some(true)) => reports.stalls.push(cause),
+                (Paused, Some(true)) => reports.paused = Some(cause),
                 _other => {}
             }
         }
@@ -194,39 +203,24 @@ impl Reports {
         }
     }
 
-    /// Postpones an outage, or turns a lasting outage or stall into a fault. Returns the outage or stall.
-    fn apply_grace(&mut self, before: &[Condition], generation: Option<i64>, now: Timestamp) -> Option<Cause> {
-        // A new or edited spec gets no grace period for an outage, because a mistake in it is the likely cause.
-        let was_ready =
-            find(before, Ready).is_some_and(|ready| ready.status == "True" && ready.observed_generation == generation);
-        let has_worked = was_ready || find(before, Interrupted).is_some();
-        let outage = if has_worked { self.blockers.iter().find(|blocker| blocker.is_outage()) } else { None };
-        let cause = outage.or(self.stalls.first())?.clone();
-        let grace = if cause.is_outage() { OUTAGE_GRACE } else { STALL_GRACE };
-        if cause.since(before).is_some_and(|since| now.duration_since(since) >= grace) {
-            self.blockers.push(cause.clone());
-            self.warnings.push(cause.clone());
-            return Some(cause);
-        }
-        if was_ready && cause.is_outage() {
-            self.blockers.retain(|blocker| !blocker.is_outage());
-            self.working = Some(cause.clone());
-        }
-        self.notes.insert(0, cause.clone());
-        Some(cause)
-    }
-
-    /// Returns the first fault, or else the first warning. Its message includes those of the others.
-    fn degraded(&self) -> Option<Cause> {
-        let warning_of = |blocker: &Cause| self.warnings.iter().find(|warning| warning.reason == blocker.reason);
-        let mut worst = self.blockers.iter().find_map(warning_of).or(self.warnings.first())?.clone();
-        self.warnings.iter().for_each(|warning| worst.mention(warning));
+    /// Returns the first of `warnings` that is a fault, or else the first. Its message includes those of the others.
+    fn worst(&self, warnings: &[Cause]) -> Option<Cause> {
+        let warning_of = |blocker: &Cause| warnings.iter().find(|warning| warning.reason == blocker.reason);
+        let mut worst = self.blockers.iter().find_map(warning_of).or(warnings.first())?.clone();
+        warnings.iter().for_each(|warning| worst.mention(warning));
         Some(worst)
     }
 
+    /// Returns whether the resource is ready, and why. `degraded` is its worst problem, which may be postponed.
     fn ready(&self, degraded: Option<&Cause>) -> Option<(bool, Cause)> {
         let is_ready = self.blockers.is_empty();
         let Some(degraded) = degraded else {
+            // A resource that is paused before it has started would wait forever, although its spec asks for that.
+            if !is_ready && let Some(paused) = &self.paused {
+                let mut shown = paused.clone();
+                self.blockers.iter().for_each(|blocker| shown.mention(blocker));
+                return Some((true, shown));
+            }
             let working = self.working.as_ref().map(|working| self.notes.first().unwrap_or(working));
             return Some((is_ready, self.blockers.first().or(working)?.clone()));
         };
@@ -244,7 +238,7 @@ impl Reports {
     }
 }
 
-/// Returns `updates` with the one `Ready` and the one `Degraded` that a new resource would get.
+/// Returns `updates` with the one `Ready` and the one `Degraded` that a new resource has after the short grace period.
 #[cfg(test)]
 pub(crate) fn resolved(updates: &[ConditionUpdate]) -> Vec<ConditionUpdate> {
     let update = |condition, status, cause: Cause| ConditionUpdate {
@@ -253,7 +247,8 @@ pub(crate) fn resolved(updates: &[ConditionUpdate]) -> Vec<ConditionUpdate> {
         reason: cause.reason.leak(),
         message: cause.message,
     };
-    let Verdict { ready, degraded, .. } = decide(updates, &[], &[], None, Timestamp::UNIX_EPOCH);
+    let first = super::conditions::merge(crd::Kind::Corpus, &[], updates, None, Timestamp::UNIX_EPOCH);
+    let Verdict { ready, degraded, .. } = decide(updates, &[], &first, None, Timestamp::UNIX_EPOCH + SHORT_GRACE);
     let mut resolved: Vec<_> = updates.iter().filter(|it| !decides(it.condition)).cloned().collect();
     resolved.extend(ready.map(|(status, cause)| update(Ready, status, cause)));
     resolved.push(match degraded {

@@ -90,8 +90,72 @@ fn election_changes_neither_condition() {
 
 #[test]
 fn outage_does_not_postpone_another_fault() {
-    let reports = [outage(), fault(reason::SECRET_MISSING, "gone")].concat();
-    assert_eq!(History::ready().report(1, reports), "False SecretMissing, True");
+    let reports = [outage(), fault(reason::INVALID_SPEC, "wrong")].concat();
+    assert_eq!(History::ready().report(1, reports), "False InvalidSpec, True");
+}
+
+#[test]
+fn missing_reference_degrades_only_if_it_lasts() {
+    let mut history = History::new();
+    let missing = fault(reason::REFERENCE_NOT_FOUND, "typo");
+    assert_eq!([0, 29].map(|second| history.merge(second, &missing)), ["False ReferenceNotFound, False"; 2]);
+    assert_eq!([30, 999].map(|second| history.merge(second, &missing)), ["False ReferenceNotFound, True"; 2]);
+}
+
+#[test]
+fn only_a_pod_that_waits_for_a_node_gets_a_grace_period() {
+    for (problem, expected) in [
+        ("pod x: not scheduled: 1 node(s) had volume node affinity conflict", "True PodsNotStarting, False"),
+        ("pod x: not scheduled: pod has unbound immediate PersistentVolumeClaims", "True PodsNotStarting, True"),
+        ("pod x: CrashLoopBackOff", "True PodsNotStarting, True"),
+    ] {
+        assert_eq!(History::ready().report(1, warning(reason::PODS_NOT_STARTING, problem)), expected);
+    }
+}
+
+#[test]
+fn paused_resource_is_ready_unless_it_has_a_fault() {
+    let paused = || vec![ConditionUpdate::yes(Paused, reason::PAUSED_BY_SPEC, "paused")];
+    let unstarted = [paused(), wait(reason::WAITING_FOR_PODS, "0 of 1")].concat();
+    assert_eq!(History::new().merge(0, &unstarted), "True PausedBySpec, False");
+    let waiting = [paused(), vec![gap(reason::WAITING_FOR_PODS, "0 of 1")]].concat();
+    assert_eq!(History::ready().merge(0, &waiting), "True PausedBySpec, False");
+    let broken = [paused(), fault(reason::QUORUM_LOST, "1 of 3")].concat();
+    assert_eq!(History::new().merge(0, &broken), "False QuorumLost, True");
+}
+
+/// Returns the reports of a resource that cannot reach an Orchestrator which has made `reports`.
+fn unreachable(reports: Vec<ConditionUpdate>) -> Vec<ConditionUpdate> {
+    let mut orchestrator = History::new();
+    orchestrator.report(0, reports);
+    let mut updates = fault(reason::ORCHESTRATOR_UNREACHABLE, "no response");
+    Upstream::new("Orchestrator main", &orchestrator.conditions).amend(&mut updates);
+    updates
+}
+
+#[test]
+fn dependent_resource_takes_its_state_from_the_orchestrator() {
+    let mut history = History::new();
+    let restoring = unreachable(wait(reason::RECOVERING, "restoring"));
+    assert_eq!([0, 999].map(|second| history.merge(second, &restoring)), ["False OrchestratorNotReady, False"; 2]);
+    assert_eq!(history.get(Ready).message, "waiting for Orchestrator main, which is not ready yet (Recovering)");
+    let serving = unreachable(Vec::new());
+    assert_eq!([1000, 1299].map(|second| history.merge(second, &serving)), ["False OrchestratorUnreachable, False"; 2]);
+    assert_eq!(history.merge(1300, &serving), "False OrchestratorUnreachable, True");
+
+    let mut history = History::ready();
+    let lost = unreachable(fault(reason::QUORUM_LOST, "1 of 3"));
+    assert_eq!(history.merge(1, &lost), "False OrchestratorUnreachable, True");
+    assert_eq!(history.get(Degraded).message, "Orchestrator main is degraded (QuorumLost): no response");
+}
+
+#[test]
+fn edit_during_an_election_stays_ready_for_its_previous_generation() {
+    let mut history = History { generation: 2, ..History::ready() };
+    assert_eq!(history.merge(1, &unreachable(Vec::new())), "True OrchestratorUnreachable, False");
+    assert_eq!(history.get(Ready).observed_generation, Some(1));
+    history.report(2, Vec::new());
+    assert_eq!(history.get(Ready).observed_generation, Some(2));
 }
 
 #[test]
@@ -145,7 +209,7 @@ fn only_problems_of_specific_conditions_degrade() {
     for (condition, cause, expected) in [
         (WebReady, reason::NOT_CONFIGURED, "True AsExpected, False"),
         (WebReady, reason::WAITING_FOR_PODS, "True AsExpected, False"),
-        (WebReady, reason::SECRET_MISSING, "True SecretMissing, True"),
+        (WebReady, reason::NAME_TAKEN, "True NameTaken, True"),
         (ConditionType::Secured, reason::ACCESS_NOT_CHOSEN, "True AsExpected, False"),
         (StorageHealthy, reason::STORAGE_REFUSED, "False StorageRefused, True"),
     ] {

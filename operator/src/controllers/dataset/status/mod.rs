@@ -20,7 +20,11 @@ use super::{
 };
 use crate::{
     controllers::orchestrator::storage_reason,
-    runtime::{conditions::ConditionUpdate, health, pods},
+    runtime::{
+        conditions::ConditionUpdate,
+        health::{self, Availability, PodGroup},
+        pods,
+    },
 };
 
 pub(crate) use freshness::stale_after_error;
@@ -58,6 +62,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<Cond
     let is_good =
         |server: &&Server| server.ready && server.serving().is_some_and(|version| is_wanted(decision, version));
     let good = servers.iter().filter(is_good).count();
+    let first_shard_pods = servers.iter().filter(|server| server.shard == 0 && server.uid.is_some()).count();
     let serving = decision.serving.clone();
     let built = inputs.build.as_ref().filter(|build| build.version.is_some() && build.version == serving);
     let same = Some(*before).filter(|before| before.serving_version == serving);
@@ -68,6 +73,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<Cond
     let format_time = |time: Timestamp| format!("{time:.0}");
     let status = BatchDatasetStatus {
         observed_generation: inputs.generation,
+        spec_digest: Some(super::scale::spec_digest(inputs.spec)),
         serving_version: serving.clone(),
         previous_version: decision.previous.clone(),
         target_version: decision.target.clone(),
@@ -81,6 +87,8 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<Cond
         bytes,
         servers: Some(format!("{good}/{all}")),
         replicas: servers.iter().map(server_status).collect(),
+        replicas_per_shard: i32::try_from(first_shard_pods).unwrap_or(i32::MAX),
+        selector: before.selector.clone(),
         topology_epoch: inputs.topology_epoch.and_then(|epoch| i64::try_from(epoch).ok()).or(before.topology_epoch),
         address: Some(format!("redis://{}.{}.svc:{REDIS_PORT}", inputs.service.1, inputs.service.0)),
         restarted: before.restarted.clone(),
@@ -92,6 +100,20 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<Cond
     };
     let updates = condition_updates(inputs, &status, good == all);
     (status, updates)
+}
+
+/// Judges the servers of each shard. A ready server that does not respond to the operator counts as serving.
+fn availability(inputs: &StatusInputs<'_>) -> Availability {
+    let mut shards = BTreeMap::new();
+    for server in inputs.servers {
+        let shard = shards.entry(server.shard).or_insert(PodGroup { serving: 0, needed: 1, wanted: 0 });
+        shard.wanted += 1;
+        let has_wanted_version = server.serving().is_some_and(|version| is_wanted(inputs.decision, version));
+        if server.ready && (has_wanted_version || server.report.is_none()) {
+            shard.serving += 1;
+        }
+    }
+    Availability::of(&Vec::from_iter(shards.into_values()))
 }
 
 /// Returns whether serving `version` is acceptable. During a rollout or rollback, both the old and the new version are
@@ -143,9 +165,11 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
         .or_else(|| inputs.problem.filter(|_| !all_good).map(|cause| explain_problem(inputs, cause)))
         .or_else(|| inputs.build_problem.map(|cause| explain_build_problem(inputs, cause)));
 
-    let ready = match (version, all_good, &problem) {
+    let availability = availability(inputs);
+    let serves = all_good || version.is_some() && availability != Availability::Unavailable;
+    let ready = match (version, serves, &problem) {
         _ if inputs.servers.is_empty() => {
-            ConditionUpdate::no(Ready, reason::NOT_CONFIGURED, "spec.replicas is 0, so there are no servers")
+            ConditionUpdate::yes(Ready, reason::NOT_CONFIGURED, "spec.replicas is 0, so there are no servers")
         }
         (_, false, Some((cause, message))) => ConditionUpdate::no(Ready, cause, message.clone()),
         (None, ..) if source_built.reason == reason::BUILD_FAILED && fetch_error(inputs).is_none() => {
@@ -156,7 +180,7 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
         }
         (None, ..) | (_, false, None) => {
             let message = format!("ready servers: {}", status.servers.as_deref().unwrap_or_default());
-            ConditionUpdate::no(Ready, reason::WAITING_FOR_PODS, message)
+            Availability::Unavailable.report(message)
         }
         (Some(version), true, _) if rollout.is_none() && inputs.spec.pin().is_some_and(|pin| pin != version) => {
             let pin = inputs.spec.pin().unwrap_or_default();
@@ -164,9 +188,7 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
             let exists = rejected_version(inputs).is_none_or(|bad| bad.reason != reason::VERSION_NOT_FOUND);
             ConditionUpdate::no(Ready, if exists { reason::ROLLED_BACK } else { reason::VERSION_NOT_FOUND }, message)
         }
-        (Some(version), true, _) => {
-            ConditionUpdate::yes(Ready, reason::AS_EXPECTED, format!("version {version} is served"))
-        }
+        (Some(version), true, _) => availability.report(format!("version {version} is served")),
     };
     // Without servers, a rollout is suspended indefinitely.
     let progressing = match (rollout.filter(|_| !inputs.servers.is_empty()), inputs.build.as_ref()) {

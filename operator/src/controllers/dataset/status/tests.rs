@@ -132,6 +132,20 @@ fn only_servers_with_an_expected_version_are_counted() {
 }
 
 #[test]
+fn dataset_is_ready_with_one_server_for_each_shard() {
+    let conditions = |ready: [bool; 4]| {
+        let servers: Vec<_> = (0..).zip(ready).map(|(ordinal, ready)| server(ordinal, Some(A), ready)).collect();
+        summarize(&servers, &serving(A), None, None).1
+    };
+    let halved = conditions([true, false, false, true]);
+    assert!(halved.starts_with("Ready+WaitingForPods Progressing+WaitingForPods Degraded-AsExpected"), "{halved}");
+    let without_shard = conditions([true, false, true, false]);
+    assert!(without_shard.starts_with("Ready-WaitingForPods"), "{without_shard}");
+    let (_, scaled_to_zero) = summarize(&[], &serving(A), None, None);
+    assert!(scaled_to_zero.starts_with("Ready+NotConfigured"), "{scaled_to_zero}");
+}
+
+#[test]
 fn dataset_without_a_version_is_not_ready() {
     let (_, conditions) = summarize(&[server(0, None, false)], &Decision::default(), None, None);
     assert!(conditions.starts_with("Ready-NoVersion Progressing+WaitingForPods"), "{conditions}");

@@ -13,12 +13,14 @@ use super::{
     backups::BACKUP,
     objects,
     observed::{MemberReport, Observed, Pod, RECOVER_FROM},
-    plan::{Plan, Step, healthy, is_fully_healthy},
+    plan::{Plan, Step, healthy},
     quorum::{self, Quorum},
 };
 use crate::runtime::{
     Error,
     conditions::{self, ConditionUpdate},
+    health::{self, Availability, PodGroup},
+    labels::{Component, selector_text},
     pods::problem_reason,
     volumes,
 };
@@ -56,6 +58,8 @@ pub(crate) fn status(
         leader: leader.map(|(ordinal, _)| objects::pod_name(&observed.resource, ordinal)),
         term: leader.map(|(_, leader)| i64::try_from(leader.term).unwrap_or(i64::MAX)).or(before.term),
         voters,
+        replicas: i32::try_from(observed.pods.len()).unwrap_or(i32::MAX),
+        selector: Some(selector_text(Component::Orchestrator, &observed.resource.name_any())),
         ready_replicas: i32::try_from(observed.pods.values().filter(|pod| pod.ready).count()).unwrap_or(i32::MAX),
         members: members(observed, leader.map(|(_, leader)| leader)),
         backlog_segments: backlog
@@ -119,7 +123,6 @@ fn condition_updates(
     backup: Option<&BackupStatus>,
     failed: Option<&Error>,
 ) -> Vec<ConditionUpdate> {
-    let replicas = observed.resource.spec.replicas;
     let leader = observed.leader();
     let healthy = leader.map(|(_, leader)| healthy(observed, leader).len()).unwrap_or(0);
     let mut updates = vec![quorum(observed, healthy)];
@@ -133,27 +136,7 @@ fn condition_updates(
         false => ConditionUpdate::no(ConditionType::Progressing, progress_reason, message.clone()),
     });
     updates.push(match (&plan.step, leader) {
-        (_, Some(_)) if is_fully_healthy(observed) => ConditionUpdate::yes(
-            ConditionType::Ready,
-            reason::AS_EXPECTED,
-            format!("{replicas} of {replicas} members are healthy and have caught up{}", adoption_note(observed)),
-        ),
-        // A majority is serving. Progressing or Degraded reports the missing members.
-        (step, Some((_, leader)))
-            if observed.is_bootstrapped()
-                && healthy > leader.members.iter().filter(|member| member.voter).count() / 2
-                && is_established(step, plan) =>
-        {
-            let message = format!("{healthy} of {replicas} members have caught up");
-            match plan.roll {
-                Some(_) => ConditionUpdate::yes(
-                    ConditionType::Ready,
-                    reason::ROLLING,
-                    format!("{message}; pods are being replaced"),
-                ),
-                None => ConditionUpdate::yes(ConditionType::Ready, reason::MEMBER_UNHEALTHY, message),
-            }
-        }
+        (_, Some((_, leader))) if observed.is_bootstrapped() => readiness(observed, leader, healthy),
         (Step::Stuck { reason, message } | Step::Wait { reason, message }, _) => {
             ConditionUpdate::no(ConditionType::Ready, reason, message.clone())
         }
@@ -224,10 +207,21 @@ fn adoption_note(observed: &Observed) -> &'static str {
     }
 }
 
-/// Returns whether the plan shows that the cluster is past its initial setup. Only such a cluster replaces pods or
-/// waits for an unhealthy member.
-fn is_established(step: &Step, plan: &Plan) -> bool {
-    plan.roll.is_some() || matches!(step, Step::Wait { reason: reason::MEMBER_UNHEALTHY, .. })
+/// Returns the report for `Ready` of a cluster with a leader and `healthy` voters that have caught up.
+fn readiness(observed: &Observed, leader: &MemberReport, healthy: usize) -> ConditionUpdate {
+    let voters = leader.members.iter().filter(|member| member.voter).count();
+    let wanted = usize::try_from(observed.resource.spec.replicas).unwrap_or(0);
+    match Availability::of(&[PodGroup { serving: healthy, needed: voters / 2 + 1, wanted }]) {
+        Availability::Full => {
+            let note = adoption_note(observed);
+            Availability::Full.report(format!("{wanted} of {wanted} members are healthy and have caught up{note}"))
+        }
+        Availability::Partial => Availability::Partial.report(format!("{healthy} of {wanted} members have caught up")),
+        Availability::Unavailable => {
+            let message = format!("{healthy} of {voters} voters have caught up, too few to keep a leader");
+            ConditionUpdate::no(ConditionType::Ready, reason::NO_LEADER, message)
+        }
+    }
 }
 
 fn quorum(observed: &Observed, healthy: usize) -> ConditionUpdate {
@@ -320,7 +314,9 @@ fn degraded(observed: &Observed, plan: &Plan, failed: Option<&Error>) -> Conditi
             error if volumes::is_resize_rejection(error) => reason::RESIZE_REFUSED,
             Error::Api { .. } => reason::API_REFUSED,
             Error::Cluster { .. } | Error::Other(_) if recovers => reason::RECOVERY_FAILED,
-            Error::Cluster { .. } | Error::Other(_) => reason::ORCHESTRATOR_UNREACHABLE,
+            // A call to a member that is stopping can fail with any code.
+            Error::Cluster { .. } => return health::delay(reason::ORCHESTRATOR_UNREACHABLE, error.message()),
+            Error::Other(_) => reason::ORCHESTRATOR_UNREACHABLE,
         };
         return ConditionUpdate::yes(condition, reason, error.message());
     }
@@ -332,7 +328,7 @@ fn degraded(observed: &Observed, plan: &Plan, failed: Option<&Error>) -> Conditi
         }
         // A pod that is being replaced is expected to be down.
         Step::Wait { reason, message } if *reason == reason::MEMBER_UNHEALTHY && plan.roll.is_none() => {
-            ConditionUpdate::yes(condition, reason, message.clone())
+            health::delay(reason, message.clone())
         }
         _fine => match (&observed.problem, observed.pods.is_empty()) {
             (Some(problem), false) => ConditionUpdate::yes(condition, problem_reason(problem), problem.clone()),

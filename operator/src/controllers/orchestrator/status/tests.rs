@@ -167,22 +167,23 @@ fn last_known_membership_is_kept_without_a_leader() {
 }
 
 #[test]
-fn missing_member_degrades_unless_it_is_being_replaced() {
+fn cluster_with_a_quorum_is_ready() {
     let mut observed = healthy_cluster();
     observed.pods.get_mut(&2).unwrap().report = None;
     let wait = Step::Wait { reason: reason::MEMBER_UNHEALTHY, message: "waiting for x-orchestrator-2".to_owned() };
     let away = status_for(&observed, &plan_with(wait.clone()), None);
-    assert_condition(&away, Degraded, "True", reason::MEMBER_UNHEALTHY, "x-orchestrator-2");
-    assert_condition(&away, Ready, "True", reason::MEMBER_UNHEALTHY, "2 of 3 members");
+    assert_condition(&away, Degraded, "False", reason::AS_EXPECTED, "");
+    assert_condition(&away, Ready, "True", reason::MEMBER_UNHEALTHY, "x-orchestrator-2");
     assert_condition(&away, QuorumHealthy, "True", reason::AS_EXPECTED, "2 of 3 voters");
     let rolling = Plan { roll: Some(RollProgress { updated: 1, ..RollProgress::default() }), ..plan_with(wait) };
     let rolled = status_for(&observed, &rolling, None);
     assert_condition(&rolled, Degraded, "False", reason::AS_EXPECTED, "");
-    assert_condition(&rolled, Ready, "True", reason::ROLLING, "pods are being replaced");
+    assert_condition(&rolled, Ready, "True", reason::WAITING_FOR_PODS, "2 of 3 members");
     assert_eq!(rolled.roll.map(|roll| (roll.template, roll.updated, roll.staged)), Some(("t".to_owned(), 1, false)));
     observed.pods.get_mut(&0).unwrap().report.as_mut().unwrap().ready = false;
     let few = status_for(&observed, &plan_with(Step::Nothing), None);
     assert_condition(&few, QuorumHealthy, "False", reason::MEMBER_UNHEALTHY, "1 of 3 voters");
+    assert_condition(&few, Ready, "False", reason::NO_LEADER, "1 of 3 voters");
 }
 
 #[test]
@@ -248,7 +249,6 @@ fn errors_map_to_condition_reasons() {
         (Step::Nothing, api("expand volume data-x (spec.volume.size)", 403), reason::RESIZE_REFUSED, "forbidden"),
         (Step::Nothing, api("apply Service x", 422), reason::API_REFUSED, "forbidden here"),
         (Step::Nothing, taken, reason::NAME_TAKEN, "rename one of them"),
-        (Step::Nothing, cluster(tonic::Code::Internal), reason::ORCHESTRATOR_UNREACHABLE, "server error"),
         (restore(), cluster(tonic::Code::NotFound), reason::RECOVERY_FAILED, "server error"),
         (seek(), Error::Other("there is no backup at yes".to_owned()), reason::RECOVERY_FAILED, "no backup at yes"),
     ];
@@ -256,6 +256,8 @@ fn errors_map_to_condition_reasons() {
         let actual = status_for(&healthy_cluster(), &plan_with(step), Some(&error));
         assert_condition(&actual, Degraded, "True", reason, text);
     }
+    let actual = status_for(&healthy_cluster(), &plan_with(Step::Nothing), Some(&cluster(tonic::Code::Internal)));
+    assert_condition(&actual, Ready, "True", reason::ORCHESTRATOR_UNREACHABLE, "server error");
     // A transient error appears in Progressing and does not make the cluster Degraded.
     let actual = status_for(&healthy_cluster(), &plan_with(restore()), Some(&cluster(tonic::Code::Unavailable)));
     assert_condition(&actual, Degraded, "False", reason::AS_EXPECTED, "");
@@ -447,6 +449,14 @@ fn conditions_in(situation: &str, before: &[crd::Condition], now: Timestamp) -> 
             backup = Some(BackupStatus { error: Some("NoSuchBucket".to_owned()), ..BackupStatus::default() });
         }
         "missing web secret" => (web.reason, web.message) = (reason::SECRET_MISSING, "spec.web: no Secret".to_owned()),
+        "lost member" => {
+            observed.pods.remove(&2);
+            step = Step::Wait { reason: reason::MEMBER_UNHEALTHY, message: "waiting for x-orchestrator-2".to_owned() };
+        }
+        "scale-out" => {
+            observed.resource.spec.replicas = 5;
+            step = Step::Join { ordinal: 3, cluster_id: "x-1".to_owned() };
+        }
         "no leader" => {
             leader.leader_id = 0;
             step = Step::Wait { reason: reason::NO_LEADER, message: "no leader is known".to_owned() };

@@ -18,36 +18,41 @@ use super::plan::Intent;
 use crate::{
     controllers::outbound::Problem,
     runtime::{Context, conditions::ConditionUpdate},
-    tenant_watch::{self, Resolved, Target},
+    tenant_watch::{self, Target, TenantClient},
 };
 
 /// A failure to apply `spec.overrides` or `spec.defaultSeverity`.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Unapplied {
-    problem: Problem,
+pub(crate) struct Unapplied {
+    pub(crate) problem: Problem,
     /// Whether changes to the rules and the feed must wait. They need not if the spec lacks the field.
     pub(super) holds_rules: bool,
 }
 
 /// Makes the ruleset's managed overrides and default severity in the cluster equal to those in the spec.
-pub(super) async fn sync(
+pub(crate) async fn sync(
     ruleset: &YaraRuleset,
     name: &str,
-    resolved: &Resolved,
+    client: &TenantClient,
     ctx: &Context,
 ) -> Result<(), Unapplied> {
-    let overrides = Box::pin(sync_overrides(ruleset, name, resolved, ctx)).await;
-    let severity = Box::pin(sync_severity(ruleset, name, resolved, ctx)).await;
+    let overrides = Box::pin(sync_overrides(ruleset, name, client, ctx)).await;
+    let severity = Box::pin(sync_severity(ruleset, name, client, ctx)).await;
     match severity {
         Err(unapplied) if unapplied.holds_rules => Err(unapplied),
         severity => overrides.and(severity),
     }
 }
 
-async fn sync_severity(ruleset: &YaraRuleset, name: &str, resolved: &Resolved, ctx: &Context) -> Result<(), Unapplied> {
+async fn sync_severity(
+    ruleset: &YaraRuleset,
+    name: &str,
+    client: &TenantClient,
+    ctx: &Context,
+) -> Result<(), Unapplied> {
     let wanted = ruleset.spec.default_severity.map(Severity::from);
-    let result = resolved.client.set_managed_severity(name, wanted).await;
-    if result.map_err(|error| Unapplied::of_severity(&error, &resolved.target, wanted.is_some()))? {
+    let result = client.set_managed_severity(name, wanted).await;
+    if result.map_err(|error| Unapplied::of_severity(&error, &client.key().target, wanted.is_some()))? {
         let note = format!("the default severity is now {}", wanted.map_or("none", Severity::as_str));
         ctx.event(ruleset, "DefaultSeverityChanged", note).await;
     }
@@ -57,12 +62,12 @@ async fn sync_severity(ruleset: &YaraRuleset, name: &str, resolved: &Resolved, c
 async fn sync_overrides(
     ruleset: &YaraRuleset,
     name: &str,
-    resolved: &Resolved,
+    client: &TenantClient,
     ctx: &Context,
 ) -> Result<(), Unapplied> {
     let wanted = &ruleset.spec.overrides;
-    let result = resolved.client.set_managed_overrides(name, wanted.iter().map(rule_override).collect()).await;
-    if result.map_err(|error| Unapplied::new(&error, &resolved.target, !wanted.is_empty()))? {
+    let result = client.set_managed_overrides(name, wanted.iter().map(rule_override).collect()).await;
+    if result.map_err(|error| Unapplied::new(&error, &client.key().target, !wanted.is_empty()))? {
         ctx.event(ruleset, "OverridesChanged", format!("overrides of the spec in effect: {}", wanted.len())).await;
     }
     Ok(())
@@ -96,7 +101,7 @@ impl Unapplied {
         Self { problem: Problem::new(cause.reason, format!("{effect}: {}", cause.message)), holds_rules: is_set }
     }
 
-    /// Reports the failure in the conditions. A paused or expired ruleset keeps that as its reason for not being ready.
+    /// Reports the failure in the conditions. A paused or expired ruleset stays ready.
     pub(super) fn amend(&self, intent: Intent, updates: &mut Vec<ConditionUpdate>) {
         let mut set = |condition, status| {
             updates.retain(|old| old.condition != condition);

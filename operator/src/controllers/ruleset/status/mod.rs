@@ -294,7 +294,8 @@ fn condition_updates(
             let corpus = corpus_of(hunt);
             let error = truncate(&hunt.hunt.listing_error);
             let message = format!("corpus {corpus} cannot be listed, so new files are not discovered: {error}");
-            ConditionUpdate::yes(Degraded, reason::LISTING_FAILED, message)
+            // The fault is the corpus's, which reports it. For the ruleset, this is a note.
+            ConditionUpdate::no(Degraded, reason::LISTING_FAILED, message)
         }
         (None, None, true, None) => ConditionUpdate::no(Degraded, reason::AS_EXPECTED, ""),
     };
@@ -305,9 +306,9 @@ fn condition_updates(
         }
         (_, Some((reason, message))) => ConditionUpdate::no(Ready, reason, message.clone()),
         (RulesetState::Paused, None) => {
-            ConditionUpdate::no(Ready, reason::PAUSED_BY_SPEC, "spec.paused is true, so scanning is paused")
+            ConditionUpdate::yes(Ready, reason::PAUSED_BY_SPEC, "spec.paused is true, so scanning is paused")
         }
-        (RulesetState::Expired, None) => ConditionUpdate::no(Ready, reason::EXPIRED, expired(inputs)),
+        (RulesetState::Expired, None) => ConditionUpdate::yes(Ready, reason::EXPIRED, expired(inputs)),
         (RulesetState::Pending | RulesetState::Refused, None) => {
             let (reason, message) = waiting(inputs);
             ConditionUpdate::no(Ready, reason, message)

@@ -42,8 +42,10 @@ pub(crate) fn condition_updates(
         updates.extend(health::stall(reason::NO_WORKERS, message));
     }
     let blocked: Vec<_> = runnable.iter().filter_map(|it| blocker(it)).collect();
-    // The ruleset still does its job while any of its hunts can run.
-    if let Some((reason, message)) = blocked.first().filter(|_| blocked.len() == runnable.len()) {
+    // The ruleset still does its job while any of its hunts can run. An awaited dataset is the fault of a corpus.
+    let is_stalled =
+        blocked.len() == runnable.len() && blocked.iter().all(|(reason, _)| *reason != reason::WAITING_FOR_DATASET);
+    if is_stalled && let Some((reason, message)) = blocked.first() {
         updates.extend(health::stall(reason, message));
     } else if let Some((reason, message)) = blocked.first() {
         updates.extend(health::note(reason, message));

@@ -339,11 +339,12 @@ fn new_version_is_pending_until_the_cluster_reports_it() {
 fn pause_and_expiry_are_reported() {
     let mut scenario = Scenario::hunting(vec![hunt("a", 2, 100, 0)]);
     (scenario.intent, scenario.spec.paused) = (Intent::Pause, true);
-    let expected = "Ready-PausedBySpec Progressing-AsExpected Degraded-AsExpected Paused+PausedBySpec RulesValid+AsExpected \
+    let expected = "Ready+PausedBySpec Progressing-AsExpected Degraded-AsExpected Paused+PausedBySpec RulesValid+AsExpected \
                     Complete-PausedBySpec";
     assert_eq!(scenario.conditions(), expected);
     (scenario.intent, scenario.spec.paused) = (Intent::Expire, false);
     scenario.spec.expires = serde_json::from_value("2026-01-01T00:00:00Z".into()).unwrap();
+    assert!(scenario.conditions().starts_with("Ready+Expired"), "{}", scenario.conditions());
     assert!(scenario.message(Ready).contains("2026-01-01T00:00:00Z"));
 }
 
@@ -367,11 +368,11 @@ fn argo_cd_reports_ruleset_health() {
 }
 
 #[test]
-fn failed_listing_degrades_the_ruleset() {
+fn failed_listing_does_not_degrade_the_ruleset() {
     let mut failing = hunt("a", 2, 100, 1);
     (failing.hunt.listing_error, failing.hunt.pending_files) = ("no such bucket".to_owned(), 0);
     let scenario = Scenario::hunting(vec![failing]);
-    assert!(scenario.conditions().contains("Degraded+ListingFailed"), "{}", scenario.conditions());
+    assert!(scenario.conditions().contains("Degraded-ListingFailed"), "{}", scenario.conditions());
     assert!(scenario.conditions().ends_with("Complete-Listing"), "{}", scenario.conditions());
 }
 
@@ -455,6 +456,8 @@ fn conditions_in(situation: &str, before: &[crd::Condition], now: jiff::Timestam
         "working" | "unscanned files" | "no workers" => {}
         "syntax error" => scenario.report.problems = vec![compile_error()],
         "wrong corpus" => scenario.spec.corpora = vec!["typo".to_owned()],
+        "mistyped corpus" => pending.hunt.listing_error = "NoSuchBucket".to_owned(),
+        "mistyped dataset" => pending.hunt.awaited_datasets = vec!["typo".to_owned()],
         "old workers" => pending.hunt.needs_newer_workers = true,
         "feed outage" => feed_state = Some(v1::FeedState::Failing),
         "held feed" => feed_state = Some(v1::FeedState::Held),
@@ -464,7 +467,7 @@ fn conditions_in(situation: &str, before: &[crd::Condition], now: jiff::Timestam
         }
         other => panic!("unknown situation {other}"),
     }
-    if matches!(situation, "no workers" | "old workers" | "held rules") {
+    if matches!(situation, "no workers" | "old workers" | "held rules" | "mistyped corpus" | "mistyped dataset") {
         scenario.hunts = Some(vec![pending]);
     }
     let feed = feed_state.map(|state| v1::Feed {

@@ -133,17 +133,35 @@ impl Cluster {
 
     /// Lists the tenant's corpora.
     pub fn corpora(&self) -> BoxFuture<'_, Result<Vec<v1::Corpus>>> {
+        Box::pin(async move { Ok(self.list_corpora().await?.corpora) })
+    }
+
+    /// Lists the tenant's corpora, and the deleted ones whose results are kept.
+    pub fn list_corpora(&self) -> BoxFuture<'_, Result<v1::ListCorporaResponse>> {
         Box::pin(async move {
             let request = v1::ListCorporaRequest { tenant: self.tenant.to_string() };
-            let response = self.call("list corpora", self.request_timeout(), request).await?;
-            Ok(response.corpora)
+            self.call("list corpora", self.request_timeout(), request).await
+        })
+    }
+
+    /// Deletes the kept results of the deleted corpora with this name. Returns whether there were any.
+    pub fn discard_kept_results<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let key = Some(self.key(name));
+            // An older release would remove a corpus instead, but it reports no kept results.
+            if !self.list_corpora().await?.deleted.iter().any(|deleted| deleted.key == key) {
+                return Ok(false);
+            }
+            let request = v1::DeleteCorpusRequest { key, keep_ms: 0, discard_kept: true };
+            self.call(&format!("remove corpus {name}"), self.request_timeout(), request).await?;
+            Ok(true)
         })
     }
 
     /// Deletes a corpus. Succeeds if it does not exist.
     pub fn delete_corpus<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<v1::DeleteCorpusResponse>> {
         Box::pin(async move {
-            let request = v1::DeleteCorpusRequest { key: Some(self.key(name)) };
+            let request = v1::DeleteCorpusRequest { key: Some(self.key(name)), ..Default::default() };
             self.call(&format!("remove corpus {name}"), self.request_timeout(), request).await
         })
     }

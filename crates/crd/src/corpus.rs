@@ -1,10 +1,14 @@
 //! The `Corpus` resource: a set of files to scan continuously.
 
+use std::time::Duration;
+
 use k8s_openapi::apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Condition};
 use kube_derive::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::{OrchestratorRef, SiteRef, Span, schemas};
+
+const DEFAULT_KEEP_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A named, growing set of files in object storage.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -105,6 +109,11 @@ pub struct CorpusSpec {
     #[schemars(length(max = 16), inner(length(min = 1, max = 68)), extend("x-kubernetes-list-type" = "set"))]
     #[x_kube(validation = ("self.all(entry, entry.matches('^[^:]{1,63}(:good|:bad)?$'))", "each entry of datasets must be NAME, NAME:good or NAME:bad, with a name of at most 63 characters"))]
     pub datasets: Vec<String>,
+    /// Time for which the results are kept after this resource is deleted. A Corpus with the same name and URL gets
+    /// them back. `0s` deletes them at once. Default: 7d.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Span::range(None, Some("90d"), "keepResultsFor must be at most 90d"))]
+    pub keep_results_for: Option<Span>,
     /// Suspends reconciliation. Listings and scans continue.
     #[serde(default)]
     pub paused: bool,
@@ -117,6 +126,15 @@ impl CorpusSpec {
             .iter()
             .map(|entry| entry.split_once(':').map_or(entry.as_str(), |(name, _)| name).to_owned())
             .collect()
+    }
+
+    /// Returns the time for which the results outlive the resource. A value that cannot be parsed has the default,
+    /// because it must neither block a deletion nor lose results.
+    pub fn keep_time(&self) -> Duration {
+        match self.keep_results_for.as_ref().map(Span::duration) {
+            Some(Ok(time)) => time,
+            Some(Err(_)) | None => DEFAULT_KEEP_TIME,
+        }
     }
 
     /// Returns whether the time between listings may grow beyond `listing_interval`.
@@ -286,6 +304,16 @@ mod tests {
         corpus.validate_cel().unwrap();
         assert_eq!((corpus.spec.max_file_size.0.as_str(), corpus.spec.listing_interval.0.as_str()), ("512Mi", "5m"));
         assert_eq!(corpus.spec.archives, None, "a default would turn archives on in existing corpora");
+    }
+
+    #[test]
+    fn results_are_kept_for_a_week_unless_the_spec_says_otherwise() {
+        let mut declared = corpus();
+        assert_eq!(declared.spec.keep_time().as_secs(), 604_800);
+        declared.spec.keep_results_for = Some(Span("0s".into()));
+        declared.validate_cel().unwrap();
+        assert_eq!(declared.spec.keep_time(), Duration::ZERO);
+        assert!(rejection(|corpus| corpus.spec.keep_results_for = Some(Span("91d".into()))).contains("at most 90d"));
     }
 
     #[test]

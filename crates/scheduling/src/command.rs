@@ -79,6 +79,7 @@ pub struct Stamp {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
+    /// Adds a corpus or changes its settings. A [deleted corpus](crate::DeletedCorpus) with this key and URL returns.
     PutCorpus {
         key: CorpusKey,
         spec: CorpusSpec,
@@ -337,6 +338,11 @@ pub enum Command {
         corpus: CorpusId,
         command: crate::GapCommand,
     },
+    /// Deletes a corpus but keeps its results, or discards such results. Added in log format 16.
+    Deletion {
+        key: CorpusKey,
+        command: crate::DeletionCommand,
+    },
 }
 
 /// Decodes the number of a log format. Fails for a newer one, so that a member stops there as at any unknown command.
@@ -428,6 +434,7 @@ impl Command {
             | Self::EnableFormat(_)
             | Self::Datasets { .. }
             | Self::Gaps { .. }
+            | Self::Deletion { .. }
             | Self::EnableLifecycle
             | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }

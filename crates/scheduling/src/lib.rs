@@ -34,6 +34,7 @@ mod compaction;
 mod corpus;
 mod coverage;
 mod datasets;
+mod deleted;
 mod disabled;
 mod discovery;
 mod effects;
@@ -91,9 +92,9 @@ pub use access::{
 };
 pub use advance::{ADVANCE_FORMAT, Advance, UnitDelta};
 pub use alerts::{
-    ALERTS_FORMAT, AlertCommand, Alerts, CapWindow, Cursor, DELIVERY_FORMAT, Destination, HuntKey, HuntTally,
-    LIVE_LANE_FORMAT, Lane, MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, Queued, RuleKey, TALLY_AUTHORS_FORMAT,
-    TRIAGE_EVENTS_FORMAT, Tallies, TriageEntry,
+    ALERTS_FORMAT, AlertCommand, Alerts, CATCH_UP_FORMAT, CapWindow, Cursor, DELIVERY_FORMAT, Destination, HuntKey,
+    HuntTally, LIVE_LANE_FORMAT, Lane, MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, Queued, RuleKey,
+    TALLY_AUTHORS_FORMAT, TRIAGE_EVENTS_FORMAT, Tallies, TriageEntry,
 };
 pub use approval::{APPROVALS_FORMAT, Approval, ApprovalCommand, ApprovalKey, Author, Clearance};
 pub use archive_rescans::ArchiveRescans;
@@ -126,6 +127,7 @@ pub use datasets::{
     DATASETS_FORMAT, DatasetChange, DatasetCommand, DatasetVersions, PriorValues, RecordedVersion, ValuesObject,
     ValuesRef, ValuesResult, VersionChange,
 };
+pub use deleted::{DELETION_FORMAT, DeletedCorpus, DeletionCommand};
 pub use disabled::DISABLED_RULES_FORMAT;
 pub use discovery::{
     Discovery, KeyRange, ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JOB, NewRange, RangeView, Relists,

@@ -286,7 +286,9 @@ async fn check_concurrent_patches(cluster: &Cluster) {
         assert_eq!((&corpus.include, &corpus.exclude, limits.max_depth), (&patterns, &patterns, round));
     }
 
-    let removal = async { client.clone().delete_corpus(v1::DeleteCorpusRequest { key: key.clone() }).await };
+    let removal = async {
+        client.clone().delete_corpus(v1::DeleteCorpusRequest { key: key.clone(), ..Default::default() }).await
+    };
     let (removed, _) = join(removal, update(empty())).await;
     assert!(removed.unwrap().into_inner().deleted);
     assert_eq!(update(empty()).await.unwrap_err().code(), Code::NotFound);

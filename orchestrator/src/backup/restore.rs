@@ -180,7 +180,7 @@ fn repeat_revocations(state: &mut State, index: u64, header: &file::Header, revo
     if commands.iter().any(|command| matches!(command, Command::Approvals(_))) {
         *state = with_authors;
     }
-    let count = commands.len();
+    let count = commands.len() + revocations.withdraw_in_deleted(state, origin);
     for command in commands {
         state.apply_to_restored(stamp, command);
     }
@@ -284,7 +284,13 @@ mod tests {
         let commands = [
             Command::PutCorpus { key: stored.key, spec: stored.spec },
             Command::Verdicts { corpus, command: VerdictCommand::Decide { after: 0, segments } },
-            Command::Alerts(AlertCommand::Put { key: key.clone(), spec, by: "ada".to_owned(), approve: true }),
+            Command::Alerts(AlertCommand::Put {
+                key: key.clone(),
+                spec,
+                by: "ada".to_owned(),
+                approve: true,
+                since: None,
+            }),
         ];
         for (index, command) in (100..).zip(commands) {
             commit(&mut state, index, command);

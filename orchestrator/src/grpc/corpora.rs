@@ -9,9 +9,9 @@ use auth::identity::Role;
 use futures::future::BoxFuture;
 use protocol::v1;
 use scheduling::{
-    ARCHIVES_FORMAT, AuditAction, CONTAINERS_FORMAT, Command, DATASETS_FORMAT, Event, FORMATS_RESCAN_FORMAT,
-    HOSTS_FORMAT, IDENTITIES_FORMAT, LARGE_FILES_FORMAT, READ_BUDGET_FORMAT, SCALE_FORMAT, Stamp, State,
-    VERDICTS_FORMAT, location::normalize,
+    ARCHIVES_FORMAT, AuditAction, CONTAINERS_FORMAT, Command, DATASETS_FORMAT, DELETION_FORMAT, DeletedCorpus,
+    DeletionCommand, Event, FORMATS_RESCAN_FORMAT, HOSTS_FORMAT, IDENTITIES_FORMAT, LARGE_FILES_FORMAT,
+    READ_BUDGET_FORMAT, SCALE_FORMAT, Stamp, State, VERDICTS_FORMAT, location::normalize,
 };
 use tonic::{Code, Status};
 use tracing::Instrument as _;
@@ -24,6 +24,9 @@ use super::{
     datasets, gate, known_bad, views,
 };
 use crate::{auth::Caller, leader::FollowUp, metrics::WorkerFeature, node::Node};
+
+/// Maximum time for which the results of a deleted corpus are kept.
+const MAX_KEEP_DAYS: u64 = 90;
 
 /// A caller's change to one corpus.
 pub(super) struct Change {
@@ -50,26 +53,34 @@ impl Change {
         node.tasks.spawn(task.in_current_span()).await.map_err(|error| Status::internal(error.to_string()))?
     }
 
-    /// Adds the corpus, or changes its settings if it exists.
+    /// Adds the corpus, or changes its settings if it exists. A deleted corpus with the same URL returns with its
+    /// results, and the request changes the settings that it had.
     pub(super) async fn put(
         self,
         request: v1::PutCorpusRequest,
         is_anonymous_operator: bool,
     ) -> Result<v1::PutCorpusResponse, Status> {
-        let (before, url) = (self.current_spec().await?, request.url.clone());
+        let url = request.url.clone();
+        let existing = self.current_spec().await?;
+        let is_new = existing.is_none();
+        let kept_spec = |state: &State| Some(state.deleted_corpus(&self.key, &url)?.corpus().spec.clone());
+        let before = existing.or_else(|| self.node.replica.view.read(kept_spec));
         // The state machine rejects a changed URL.
         let base = match before.clone() {
             Some(before) => CorpusSpec { url, ..before },
             None => CorpusSpec::new(url),
         };
         let spec = self.resolve(request.into_patch(before.as_ref())?, base, before.as_ref()).await?;
+        if is_new {
+            self.node.replica.view.read(|state| self.authorize_addition(state, &spec))?;
+        }
         let mut action = self.audit_action("Scan/PutCorpus");
         if is_anonymous_operator {
             action.caller = auth::managed::OPERATOR.to_owned();
         }
         let command =
             self.node.approvals.put_corpus_command(&self.caller, &action, self.key.clone(), spec.clone()).await?;
-        if before.is_none() {
+        if is_new {
             Box::pin(location::pin(&self.node, &self.key)).await?;
         }
         let (id, created) = self.commit(command, action, before.as_ref(), &spec).await?;
@@ -111,18 +122,55 @@ impl Change {
         Ok(v1::UpdateCorpusResponse { corpus: Some(corpus) })
     }
 
-    /// Removes the corpus. Succeeds if it does not exist.
-    pub(super) async fn delete(self) -> Result<v1::DeleteCorpusResponse, Status> {
+    /// Removes the corpus, and keeps its results for `keep_ms`. Succeeds if it does not exist.
+    pub(super) async fn delete(self, keep_ms: u64) -> Result<v1::DeleteCorpusResponse, Status> {
         let Self { node, caller, key } = &self;
+        if keep_ms > MAX_KEEP_DAYS * 24 * 3_600_000 {
+            return Err(Status::invalid_argument(format!("results can be kept for at most {MAX_KEEP_DAYS} days")));
+        }
+        if keep_ms > 0 {
+            self.authorize_kept_results()?;
+        }
         let before = self.current_spec().await?;
         authorize_settings(caller, before.as_ref(), None)?;
-        let command = node.approvals.delete_corpus_command(caller, key.clone()).await?;
+        let has_had_files = |state: &State| Some(state.corpus(state.corpus_id(key)?)?.next_ordinal().0 > 0);
+        let command = if keep_ms > 0 && node.replica.view.read(has_had_files) == Some(true) {
+            let explain = |status| explain("keep the results of a deleted corpus", status);
+            node.log_versions.require_format(DELETION_FORMAT).await.map_err(explain)?;
+            Command::Deletion { key: key.clone(), command: DeletionCommand::Keep { keep_ms } }
+        } else {
+            node.approvals.delete_corpus_command(caller, key.clone()).await?
+        };
         if before.is_some() {
             Box::pin(location::pin(node, key)).await?;
         }
         let events = node.proposer.propose(command, Some(self.audit_action("Scan/DeleteCorpus"))).await?;
         let deleted = events.iter().any(|event| matches!(event, Event::CorpusDeleted { .. }));
-        Ok(v1::DeleteCorpusResponse { deleted, suspended: node.approvals.affected_corpora(&events) })
+        let kept_until_ms =
+            node.replica.view.read(|state| Some(state.deleted_corpus(key, &before?.url)?.kept_until().0));
+        Ok(v1::DeleteCorpusResponse { deleted, suspended: node.approvals.affected_corpora(&events), kept_until_ms })
+    }
+
+    /// Deletes the kept results of the deleted corpora that had this key. Succeeds if there are none.
+    pub(super) async fn discard(self) -> Result<v1::DeleteCorpusResponse, Status> {
+        let Self { node, key, .. } = &self;
+        self.authorize_kept_results()?;
+        gate::ensure_writable(node, &key.tenant).await?;
+        let deleted = node.replica.view.read(|state| state.deleted_with_key(key).next().is_some());
+        if deleted {
+            let command = Command::Deletion { key: key.clone(), command: DeletionCommand::Discard };
+            node.proposer.propose(command, Some(self.audit_action("Scan/DeleteCorpus"))).await?;
+        }
+        Ok(v1::DeleteCorpusResponse { deleted, ..v1::DeleteCorpusResponse::default() })
+    }
+
+    fn authorize_kept_results(&self) -> Result<(), Status> {
+        if self.caller.role() == Some(Role::Analyst) {
+            return Err(Status::permission_denied(
+                "keeping or deleting the results of a deleted corpus requires the curator role",
+            ));
+        }
+        Ok(())
     }
 
     fn audit_action(&self, call: &str) -> AuditAction {
@@ -152,17 +200,13 @@ impl Change {
         let wants_default_containers = patch.default_containers;
         let mut spec = patch.apply(base).map_err(Status::invalid_argument)?;
         if let Some(queue @ EventSource::Sqs { .. }) = &spec.events
-            && before.is_none_or(|before| before.events != spec.events)
+            && before.is_some_and(|before| before.events != spec.events)
         {
             self.node.replica.view.read(|state| self.authorize_queue(state, queue))?;
         }
         authorize_settings(&self.caller, before, Some(&spec))?;
         if spec.read_budget != before.and_then(|before| before.read_budget) {
             log_versions.require_format(READ_BUDGET_FORMAT).await.map_err(|it| explain("set a read budget", it))?;
-        }
-        if before.is_none() {
-            self.node.replica.view.read(|state| self.authorize_overlap(state, &spec.url))?;
-            self.node.replica.view.read(|state| tags::check_new_corpus(state, &self.caller, &self.key, &spec.url))?;
         }
         protocol::corpus_settings::check_gating(&spec).map_err(Status::invalid_argument)?;
         if spec.is_gated() {
@@ -219,6 +263,15 @@ impl Change {
             return 0;
         }
         DEFAULT_CONTAINER_BYTES
+    }
+
+    /// Checks a new or returning corpus against the other corpora and the destinations.
+    fn authorize_addition(&self, state: &State, spec: &CorpusSpec) -> Result<(), Status> {
+        if let Some(queue @ EventSource::Sqs { .. }) = &spec.events {
+            self.authorize_queue(state, queue)?;
+        }
+        self.authorize_overlap(state, &spec.url)?;
+        tags::check_new_corpus(state, &self.caller, &self.key, &spec.url)
     }
 
     /// Checks that an analyst's new corpus does not overlap one with a read budget, whose held rules it would run.
@@ -325,6 +378,17 @@ impl Change {
     async fn enable_formats(&self, is_needed: bool) -> Option<Command> {
         let is_due = is_needed && self.node.replica.view.read(State::format) < FORMATS_RESCAN_FORMAT;
         (is_due && self.node.log_versions.is_readable(FORMATS_RESCAN_FORMAT).await).then_some(Command::EnableRecovery)
+    }
+}
+
+/// Describes a deleted corpus for a list of corpora.
+pub(super) fn describe_deleted(deleted: &DeletedCorpus) -> v1::DeletedCorpus {
+    let corpus = deleted.corpus();
+    v1::DeletedCorpus {
+        key: Some(v1::Key { tenant: corpus.key.tenant.to_string(), name: corpus.key.name.to_string() }),
+        url: corpus.spec.url.clone(),
+        files: corpus.files,
+        kept_until_ms: deleted.kept_until().0,
     }
 }
 

@@ -19,7 +19,8 @@ const SEGMENT_BYTES: usize = 256;
 pub(super) fn corpora(state: &State, tenant: &str) -> usize {
     let paths = listed_corpora(state, tenant).flat_map(|(_, corpus)| corpus.gaps.paths());
     let path_bytes: usize = paths.map(|path| 2 * (size_of_val(path) + path.key.len() + path.reason.len())).sum();
-    listed_corpora(state, tenant).count() * CORPUS_BYTES + path_bytes
+    let deleted = state.deleted_corpora().filter(|deleted| is_listed(state, tenant, &deleted.corpus().key.tenant));
+    (listed_corpora(state, tenant).count() + deleted.count()) * CORPUS_BYTES + path_bytes
 }
 
 pub(super) fn hunts(state: &State, tenant: &str) -> usize {

@@ -94,8 +94,12 @@ impl scan_server::Scan for Service {
         request: Request<v1::DeleteCorpusRequest>,
     ) -> Result<Response<v1::DeleteCorpusResponse>, Status> {
         let (caller, request) = admit(request)?;
-        let key = CorpusKey::try_from(request.key.ok_or_else(ConvertError::missing("key"))?)?;
-        Change::run(&self.0, caller, key, |change| Box::pin(change.delete())).await.map(Response::new)
+        let v1::DeleteCorpusRequest { key, keep_ms, discard_kept } = request;
+        let key = CorpusKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
+        if discard_kept {
+            return Change::run(&self.0, caller, key, |change| Box::pin(change.discard())).await.map(Response::new);
+        }
+        Change::run(&self.0, caller, key, |change| Box::pin(change.delete(keep_ms))).await.map(Response::new)
     }
 
     async fn list_corpora(
@@ -109,7 +113,10 @@ impl scan_server::Scan for Service {
         let mut corpora: Vec<_> = corpora.map(|(id, corpus)| views::corpus(&self.0, &state, id, corpus)).collect();
         Box::pin(datasets::describe_corpora(&self.0, &state, &mut corpora)).await;
         super::gaps::limit_paths(&mut corpora);
-        Ok(Response::new(v1::ListCorporaResponse { corpora }))
+        let deleted =
+            state.deleted_corpora().filter(|deleted| gate::is_listed(&state, &tenant, &deleted.corpus().key.tenant));
+        let deleted = deleted.map(super::corpora::describe_deleted).collect();
+        Ok(Response::new(v1::ListCorporaResponse { corpora, deleted }))
     }
 
     async fn list_segments(

@@ -7,6 +7,7 @@ mod added_hashes;
 pub(crate) mod backup;
 pub(crate) mod consistency_check;
 pub(crate) mod dataset_checks;
+pub(crate) mod deleted_corpora;
 pub(crate) mod effects;
 pub(crate) mod failed_lookups;
 pub(crate) mod hash_index;

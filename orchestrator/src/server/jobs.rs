@@ -1,4 +1,4 @@
-//! The list of background jobs. `docs/operations/monitoring.md` describes each for users.
+//! The list of background jobs. `docs/reference/monitoring.md` describes each for users.
 
 use std::{sync::Arc, time::Duration};
 
@@ -123,7 +123,9 @@ impl List<'_> {
         self.add(members(STORAGE_PROBE_JOB, SECOND), |node, (), pass| Box::pin(probe_storage(node, pass)));
         let interval = config.storage_heartbeat;
         let spec = leader("storage_heartbeat", interval.min(10 * SECOND));
-        self.add(spec, move |node, beats, pass| Box::pin(retention::heartbeat(&node.storage, interval, beats, pass)));
+        self.add(spec, move |node, old_versions, pass| {
+            Box::pin(retention::heartbeat(&node.storage, interval, old_versions, pass))
+        });
         let mode = scrub::Mode::new(config.verify_objects_per_s);
         self.add_with_reset(
             Spec { stuck_after: 10 * MINUTE, ..leader("scrub", scrub::TICK) },
@@ -188,6 +190,9 @@ impl List<'_> {
         self.add(spec, |node, progress: &mut dataset_checks::Progress, pass| {
             node.dataset_checks.step(&node.dataset_warnings, progress, pass);
             Box::pin(std::future::ready(Ok(())))
+        });
+        self.add(leader("corpus_expiry", SECOND), |node, (), pass| {
+            Box::pin(crate::maintenance::deleted_corpora::expire(&node.replica, &node.proposer, pass))
         });
         self.add(leader("query_expiry", MINUTE), |node, (), pass| {
             Box::pin(crate::maintenance::queries::expire(&node.replica, &node.proposer, &node.storage.store, pass))

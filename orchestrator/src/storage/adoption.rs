@@ -53,7 +53,7 @@ impl Adoption {
 pub(super) fn oldest_objects(state: &State) -> Vec<String> {
     let versions = state.rulesets().filter_map(|(_, ruleset)| ruleset.versions.first());
     let ruleset = versions.min_by_key(|version| version.put_at).map(|version| keys::ruleset(&version.digest));
-    let segment = state.corpora().find_map(|(_, corpus)| corpus.segments().next());
+    let segment = state.stored_corpora().find_map(|corpus| corpus.segments().next());
     ruleset.into_iter().chain(segment.map(|(_, segment)| keys::manifest(&segment.manifest))).collect()
 }
 

@@ -263,6 +263,17 @@ impl Revocations {
     pub(crate) fn withdrawals(&self, state: &State, origin: Option<(&str, u64)>) -> Vec<Command> {
         self.records.iter().filter_map(|record| record.withdrawal(state, origin)).collect()
     }
+
+    /// Repeats the withdrawals that the deleted corpora of a restored state lack, and returns their number.
+    pub(crate) fn withdraw_in_deleted(&self, state: &mut State, origin: Option<(&str, u64)>) -> usize {
+        state.withdraw_deleted_releases(|key, sha256, release| {
+            let access = Access::release(&key.name, sha256);
+            let mut records = self.records.iter();
+            records.any(|record| {
+                record.tenant == key.tenant && record.access == access && record.is_after(release.at, origin)
+            })
+        })
+    }
 }
 
 async fn read_record(store: &Store, key: String) -> Result<Record, Error> {

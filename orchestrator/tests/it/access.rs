@@ -257,7 +257,7 @@ async fn tenants_are_isolated() {
     let refused = [
         red.put_ruleset(rules("blue")).await.map(drop),
         red.put_corpus(put("blue")).await.map(drop),
-        red.delete_corpus(v1::DeleteCorpusRequest { key: key("blue") }).await.map(drop),
+        red.delete_corpus(v1::DeleteCorpusRequest { key: key("blue"), ..Default::default() }).await.map(drop),
         red.read_ruleset(v1::ReadRulesetRequest { key: key("blue"), version: None, held: false }).await.map(drop),
         red.set_ruleset_state(v1::SetRulesetStateRequest { key: key("blue"), state: 2 }).await.map(drop),
         red.hunt_again(v1::HuntAgainRequest { ruleset: key("blue"), ..v1::HuntAgainRequest::default() })

@@ -47,7 +47,7 @@ fn codes(response: v1::BatchWriteResponse) -> Vec<Code> {
 async fn writes_run_in_order_and_fail_one_by_one() {
     let cluster = Cluster::start(1).await;
     let mut client = BatchClient::new(cluster.dialer.channel(cluster.address(0)).unwrap());
-    let delete = Write::DeleteCorpus(v1::DeleteCorpusRequest { key: key("blue") });
+    let delete = Write::DeleteCorpus(v1::DeleteCorpusRequest { key: key("blue"), ..Default::default() });
     let mut request =
         batch([pause("red"), put_ruleset("red"), put_corpus("red"), pause("red"), put_corpus("blue"), delete]);
     request.writes.insert(1, v1::BatchWrite::default());

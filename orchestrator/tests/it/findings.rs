@@ -201,7 +201,10 @@ async fn cursor_lists_only_the_added_and_removed_objects() {
     let (second, added) = list(&first).await;
     assert_eq!((second.is_full, second.has_kept, &added[..]), (false, false, &listed(&cluster).await[2..]));
 
-    client.delete_corpus(v1::DeleteCorpusRequest { key: Some(crate::cluster::key("files")) }).await.unwrap();
+    client
+        .delete_corpus(v1::DeleteCorpusRequest { key: Some(crate::cluster::key("files")), ..Default::default() })
+        .await
+        .unwrap();
     let (third, removed) = list(&second.cursor).await;
     let removed: Vec<_> = removed.iter().map(|it| (it.removed, it.corpus_id)).collect();
     assert_eq!(removed, [(true, objects[0].corpus_id); 2]);

@@ -213,7 +213,7 @@ async fn writes(cell: &Cluster) -> Replies {
         "Search/PreviewHosts" =>
             SearchClient::new(channel(cell)).preview_hosts(v1::PreviewHostsRequest { tenant: tenant(), url: String::new() }),
         "Scan/UpdateCorpus" => scan.update_corpus(v1::UpdateCorpusRequest { key: key(), ..Default::default() }),
-        "Scan/DeleteCorpus" => scan.delete_corpus(v1::DeleteCorpusRequest { key: key() }),
+        "Scan/DeleteCorpus" => scan.delete_corpus(v1::DeleteCorpusRequest { key: key(), ..Default::default() }),
         "Discovery/NotifyChanges" =>
             DiscoveryClient::new(channel(cell)).notify_changes(v1::NotifyChangesRequest { corpus: key(), ..Default::default() }),
         "Rules/Save" => RulesClient::new(channel(cell))

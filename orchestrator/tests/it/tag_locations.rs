@@ -38,7 +38,7 @@ impl Tagger {
     }
 
     pub(crate) async fn remove_corpus(&self) {
-        let request = &v1::DeleteCorpusRequest { key: Some(key("mail")) };
+        let request = &v1::DeleteCorpusRequest { key: Some(key("mail")), ..Default::default() };
         let delete = |channel| async move { ScanClient::new(channel).delete_corpus(request.clone()).await };
         self.cluster.client().call(TIMEOUT, delete).await.unwrap();
     }

@@ -3,6 +3,7 @@
 mod datasets;
 mod options;
 mod release;
+pub(super) mod removal;
 mod save;
 mod status;
 mod upload;
@@ -16,7 +17,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
-use client::{datasets::DatasetStatus, names, unreadable::UnreadablePath};
+use client::{datasets::DatasetStatus, unreadable::UnreadablePath};
 use protocol::v1;
 use serde::Serialize;
 use types::{Name, Skipped};
@@ -44,7 +45,8 @@ pub enum Command {
     #[command(after_help = "\
 Its findings and receipts are no longer shown, but findings that someone works on stay in the inbox until they are \
 closed. If you add it again, all its files are rescanned. In Kubernetes, delete the Corpus resource instead, or the \
-operator recreates the corpus.
+operator recreates the corpus. The results of a deleted Corpus are kept for a while, and this command deletes them at \
+once.
 
 Example:
   dragnet corpus remove programs")]
@@ -102,7 +104,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Set(args) => save::set(args, ctx).await,
         Command::List => list(ctx).await,
         Command::Show { name } => show(&name, ctx).await,
-        Command::Remove { name } => remove(&name, ctx).await,
+        Command::Remove { name } => removal::remove(&name, ctx).await,
         Command::Upload(args) => upload::run(args, ctx).await,
         Command::Release(args) => release::run(args, ctx).await,
         Command::Releases { name } => release::list(&name, ctx).await,
@@ -162,13 +164,22 @@ pub fn file_url(dir: &Path) -> Result<String> {
 }
 
 async fn list(ctx: &mut Context) -> Result<()> {
-    let corpora = ctx.cluster.corpora().await?;
+    let v1::ListCorporaResponse { corpora, deleted } = ctx.cluster.list_corpora().await?;
     if ctx.out.is_json() {
+        // Scripts take every row for a corpus that can be queried.
+        deleted.iter().map(removal::describe).for_each(crate::report::notify);
         return corpora.iter().try_for_each(|corpus| ctx.out.object(&row(corpus)));
     }
-    if corpora.is_empty() {
+    if corpora.is_empty() && deleted.is_empty() {
         return ctx.out.line("no corpora yet; add one: dragnet corpus add programs /usr/bin");
     }
+    if !corpora.is_empty() {
+        ctx.out.line(table(&corpora))?;
+    }
+    deleted.iter().try_for_each(|corpus| ctx.out.line(removal::describe(corpus)))
+}
+
+fn table(corpora: &[v1::Corpus]) -> Table {
     let right = Align::Right;
     let mut table = Table::new(&[
         ("name", Align::Left),
@@ -182,7 +193,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
         ("archives", Align::Left),
         ("location", Align::Left),
     ]);
-    for corpus in &corpora {
+    for corpus in corpora {
         let Row { name, segments, files, bytes: size, gone_files, ref skipped, .. } = row(corpus);
         table.row([
             name.to_owned(),
@@ -197,11 +208,17 @@ async fn list(ctx: &mut Context) -> Result<()> {
             corpus.url.clone(),
         ]);
     }
-    ctx.out.line(table)
+    table
 }
 
 async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
-    let corpus = ctx.cluster.corpus(name).await?.ok_or_else(|| client::Error::NoSuchCorpus(name.clone()))?;
+    let Some(corpus) = ctx.cluster.corpus(name).await? else {
+        let deleted = ctx.cluster.list_corpora().await?.deleted;
+        return Err(match deleted.iter().find(|deleted| removal::name_of(deleted) == name.as_str()) {
+            Some(deleted) => anyhow::anyhow!(removal::describe(deleted)),
+            None => client::Error::NoSuchCorpus(name.clone()).into(),
+        });
+    };
     let (row, spec) = (row(&corpus), corpus.spec());
     if ctx.out.is_json() {
         return ctx.out.object(&row);
@@ -250,16 +267,6 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         lines.push(format!("failed       last listing: {}", one_line(error)));
     }
     ctx.out.line(lines.join("\n"))
-}
-
-async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
-    names::ensure_exists(&ctx.cluster, None, Some(name)).await?;
-    let suspended = ctx.cluster.delete_corpus(name).await?.suspended;
-    if ctx.out.is_json() {
-        return ctx.out.value(&serde_json::json!({ "name": name, "removed": true, "suspended": suspended }));
-    }
-    ctx.out.line(format!("removed corpus {name} and ended its hunts; its files were not deleted"))?;
-    super::approval::report_suspended(&suspended, ctx)
 }
 
 fn listing_status(corpus: &v1::Corpus) -> String {

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, sync::atomic::AtomicBool};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use client::{
     Cluster,
     findings::{Filter, ObjectReader, Pass, incomplete, remove_found_in_history},
@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::{change::in_batches, print, read_decisions};
 use crate::{
-    commands::Context,
+    commands::{Context, corpus::removal::describe},
     render::{one_line, plural},
 };
 
@@ -93,6 +93,7 @@ fn last_untraceable_change(hunts: &[v1::Hunt], corpora: &[v1::Corpus]) -> Option
 
 /// Returns the IDs among `ids` that belong to no finding, not even of a gone file. Fails if findings may be missing.
 async fn unlisted(cluster: &Cluster, mut ids: HashSet<FindingId>) -> Result<HashSet<FindingId>> {
+    ensure_nothing_is_kept(cluster).await?;
     let mut hunts = incomplete::relevant_hunts(cluster.hunts(false).await?, None, None);
     // Files and versions that are not stored yet have no decisions.
     for hunt in &mut hunts {
@@ -115,7 +116,17 @@ async fn unlisted(cluster: &Cluster, mut ids: HashSet<FindingId>) -> Result<Hash
         }
     }
     pass.finish(false).skipped.check()?;
+    // A corpus may have been deleted during the pass.
+    ensure_nothing_is_kept(cluster).await?;
     Ok(ids)
+}
+
+/// Fails if a deleted corpus may return with findings, which no pass lists.
+async fn ensure_nothing_is_kept(cluster: &Cluster) -> Result<()> {
+    match cluster.list_corpora().await?.deleted.first() {
+        Some(deleted) => bail!("{}; try again then, or delete them with `dragnet corpus remove`", describe(deleted)),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]

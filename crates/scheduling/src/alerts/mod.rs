@@ -26,12 +26,15 @@ pub(crate) use outbox::MAX_OUTBOX_WEIGHT;
 pub use outbox::{Outbox, OutboxEntry, Queued};
 pub use tallies::{CapWindow, HuntKey, HuntTally, RuleKey, TALLY_AUTHORS_FORMAT, Tallies};
 pub use tenant::Alerts;
+pub(crate) use tenant::HuntHistory;
 pub use triage::{TRIAGE_EVENTS_FORMAT, TriageEntry};
 
 /// The Raft log format version that introduced alert destinations and feeds.
 pub const ALERTS_FORMAT: u32 = 10;
 /// The log format that introduced custom headers and [`Destination::gone_at`].
 pub const DELIVERY_FORMAT: u32 = 12;
+/// The log format in which a new destination can start at an earlier time.
+pub const CATCH_UP_FORMAT: u32 = 16;
 /// Maximum number of destinations per tenant. This crate's tests use a small value, so that random command sequences
 /// reach the limit.
 pub const MAX_DESTINATIONS: usize = if cfg!(test) { 2 } else { 100 };

@@ -18,7 +18,7 @@ use crate::{Approval, FindingsObject, Pin, Rejection, VerdictCounts, cell::MAX_L
 const MAX_IMPORTED_NUMBER: u64 = 1 << 62;
 
 /// The findings and exceptions that were already reported for one hunt, by segment. Never empty.
-type HuntHistory = BTreeMap<SegmentOrdinal, SegmentHistory>;
+pub(crate) type HuntHistory = BTreeMap<SegmentOrdinal, SegmentHistory>;
 
 /// A tenant's alert destinations and outbox. There is always at least one destination.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -337,6 +337,19 @@ impl Alerts {
             if segments.is_empty() {
                 self.history.remove(hunt);
             }
+        }
+    }
+
+    /// Returns the histories of a corpus's hunts, by ruleset name.
+    pub(crate) fn history_of_corpus(&self, corpus: &Name) -> BTreeMap<Name, Arc<HuntHistory>> {
+        let own = self.history.iter().filter(|(hunt, _)| hunt.corpus == *corpus);
+        own.map(|(hunt, history)| (hunt.ruleset.clone(), Arc::clone(history))).collect()
+    }
+
+    /// Inserts the result of [`Self::history_of_corpus`].
+    pub(crate) fn insert_history_of_corpus(&mut self, corpus: &Name, hunts: BTreeMap<Name, Arc<HuntHistory>>) {
+        for (ruleset, history) in hunts {
+            self.history.insert(HuntKey { ruleset, corpus: corpus.clone() }, history);
         }
     }
 

@@ -10,16 +10,16 @@ use super::{
 };
 use crate::{
     ACCESS_FORMAT, ADVANCE_FORMAT, ALERTS_FORMAT, APPROVALS_FORMAT, ARCHIVES_FORMAT, ASSIGNEES_FORMAT, AlertCommand,
-    ApprovalCommand, AttemptResult, BUCKET_READS_FORMAT, CELLS_FORMAT, CONTAINERS_FORMAT, CONTENT_TARGET_FORMAT,
-    CellCommand, Command, CompactionCommand, CompactionResult, DATASETS_FORMAT, DEFAULT_SEVERITY_FORMAT,
-    DELIVERY_FORMAT, DISABLED_RULES_FORMAT, EFFECTS_FORMAT, EVIDENCE_FORMAT, EffectsChange, FEED_DETAILS_FORMAT,
-    FORMATS_RESCAN_FORMAT, FeedCommand, GAPS_FORMAT, GATES_FORMAT, HASH_INDEX_FORMAT, HOLD_FORMAT, IDENTITIES_FORMAT,
-    IndexResult, KNOWN_BAD_FORMAT, LARGE_MERGES_FORMAT, LIFECYCLE_FORMAT, LIVE_LANE_FORMAT, LOSSES_FORMAT, Lane,
-    ListingResult, NEWEST_FORMAT, PACKED_FORMAT, PARTLY_SCANNED_FORMAT, PINS_FORMAT, POLICY_FORMAT,
-    PREDECESSORS_FORMAT, PolicyChange, QUERIES_FORMAT, QUIET_FORMAT, QueryChange, READ_BUDGET_FORMAT, RECORDS_FORMAT,
-    RECOVERY_FORMAT, REPORTS_FORMAT, RETURNS_FORMAT, REUSED_FILES_FORMAT, ReportChange, RescanScope, RulesetResult,
-    SCALE_FORMAT, ScanDone, TALLY_AUTHORS_FORMAT, TRIAGE_FORMAT, TokenCommand, UNCHANGED_FORMAT, UNIT_CHANGES_FORMAT,
-    VERDICTS_FORMAT, VerdictCommand, Work,
+    ApprovalCommand, AttemptResult, BUCKET_READS_FORMAT, CATCH_UP_FORMAT, CELLS_FORMAT, CONTAINERS_FORMAT,
+    CONTENT_TARGET_FORMAT, CellCommand, Command, CompactionCommand, CompactionResult, DATASETS_FORMAT,
+    DEFAULT_SEVERITY_FORMAT, DELIVERY_FORMAT, DISABLED_RULES_FORMAT, EFFECTS_FORMAT, EVIDENCE_FORMAT, EffectsChange,
+    FEED_DETAILS_FORMAT, FORMATS_RESCAN_FORMAT, FeedCommand, GAPS_FORMAT, GATES_FORMAT, HASH_INDEX_FORMAT, HOLD_FORMAT,
+    IDENTITIES_FORMAT, IndexResult, KNOWN_BAD_FORMAT, LARGE_MERGES_FORMAT, LIFECYCLE_FORMAT, LIVE_LANE_FORMAT,
+    LOSSES_FORMAT, Lane, ListingResult, NEWEST_FORMAT, PACKED_FORMAT, PARTLY_SCANNED_FORMAT, PINS_FORMAT,
+    POLICY_FORMAT, PREDECESSORS_FORMAT, PolicyChange, QUERIES_FORMAT, QUIET_FORMAT, QueryChange, READ_BUDGET_FORMAT,
+    RECORDS_FORMAT, RECOVERY_FORMAT, REPORTS_FORMAT, RETURNS_FORMAT, REUSED_FILES_FORMAT, ReportChange, RescanScope,
+    RulesetResult, SCALE_FORMAT, ScanDone, TALLY_AUTHORS_FORMAT, TRIAGE_FORMAT, TokenCommand, UNCHANGED_FORMAT,
+    UNIT_CHANGES_FORMAT, VERDICTS_FORMAT, VerdictCommand, Work,
 };
 
 impl Command {
@@ -81,6 +81,7 @@ impl Command {
             Self::Effects(command) => effects_format(&command.change),
             Self::Datasets { .. } => DATASETS_FORMAT,
             Self::Gaps { .. } => GAPS_FORMAT,
+            Self::Deletion { .. } => crate::DELETION_FORMAT,
 
             Self::EnableTriage => TRIAGE_FORMAT,
             Self::EnableAlerts => ALERTS_FORMAT,
@@ -237,7 +238,9 @@ fn token_command_format(command: &TokenCommand) -> u32 {
 
 fn alert_format(command: &AlertCommand) -> u32 {
     match command {
-        AlertCommand::Put { spec, .. } => destination_spec_format(spec),
+        AlertCommand::Put { spec, since, .. } => {
+            destination_spec_format(spec).max(newest_used([(since.is_some(), CATCH_UP_FORMAT)]))
+        }
         AlertCommand::Progress(progress) => newest_used([
             (progress.lane == Lane::Live, LIVE_LANE_FORMAT),
             (progress.tallies.as_ref().is_some_and(|tallies| !tallies.authors.is_empty()), TALLY_AUTHORS_FORMAT),

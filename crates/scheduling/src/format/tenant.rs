@@ -7,7 +7,7 @@ use super::{
     version_format,
 };
 use crate::{
-    ALERTS_FORMAT, ASSIGNEES_FORMAT, Alerts, BUCKET_READS_FORMAT, CELLS_FORMAT, CONTAINERS_FORMAT,
+    ALERTS_FORMAT, ASSIGNEES_FORMAT, Alerts, BUCKET_READS_FORMAT, CATCH_UP_FORMAT, CELLS_FORMAT, CONTAINERS_FORMAT,
     CONTENT_TARGET_FORMAT, Coverage, DATASETS_FORMAT, DEFAULT_SEVERITY_FORMAT, DELIVERY_FORMAT, DISABLED_RULES_FORMAT,
     Destination, EFFECTS_FORMAT, EVIDENCE_FORMAT, Effects, FEED_DETAILS_FORMAT, FORMATS_RESCAN_FORMAT, Feed,
     GAPS_FORMAT, GATES_FORMAT, Gaps, HOSTS_FORMAT, IDENTITIES_FORMAT, LARGE_FILES_FORMAT, LIFECYCLE_FORMAT,
@@ -36,6 +36,7 @@ impl Contents {
             self.policy.as_deref().map_or(0, policy_format),
             self.effects.as_deref().map_or(0, effects_format),
             newest_used([(self.chains.is_some(), LIFECYCLE_FORMAT)]),
+            newest(self.deleted.iter().map(|deleted| crate::DELETION_FORMAT.max(corpus_format(&deleted.stored)))),
         ])
     }
 }
@@ -120,6 +121,7 @@ fn alerts_format(alerts: &Alerts) -> u32 {
         (alerts.uses_live_lane(), LIVE_LANE_FORMAT),
         (alerts.has_verdicts(), VERDICTS_FORMAT),
         (alerts.has_quiet_rules(), QUIET_FORMAT),
+        (alerts.entries().flat_map(|entry| &entry.plan).any(|plan| plan.found_since.is_some()), CATCH_UP_FORMAT),
         (Lane::ALL.into_iter().any(|lane| alerts.outbox_of(lane).needs_lifecycle_format()), LIFECYCLE_FORMAT),
     ]);
     let destinations = newest(alerts.destinations().map(|(_, destination)| destination_format(destination)));

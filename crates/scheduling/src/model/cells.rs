@@ -72,6 +72,7 @@ impl Model {
         let whole = match command {
             Command::PutCorpus { key, .. }
             | Command::DeleteCorpus { key }
+            | Command::Deletion { key, .. }
             | Command::Approvals(
                 ApprovalCommand::PutCorpus { key, .. } | ApprovalCommand::DeleteAnalystCorpus { key },
             ) => fence(&key.tenant),

@@ -80,7 +80,11 @@ impl Model {
                 Ok(corpora.into_iter().filter_map(|corpus| self.expire(corpus, before)).collect())
             }
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec),
-            Command::DeleteCorpus { key } => Ok(self.delete_corpus(&key)),
+            Command::DeleteCorpus { key } | Command::Deletion { key, command: crate::DeletionCommand::Keep { .. } } => {
+                Ok(self.delete_corpus(&key))
+            }
+            // The model has no deleted corpora. See `SliceCheck::can_follow`.
+            Command::Deletion { .. } => Ok(Vec::new()),
             Command::PutRuleset {
                 key,
                 digest,

@@ -48,6 +48,7 @@ impl Advances {
             event,
             Event::RulesetPut { .. }
                 | Event::RulesetStateSet { .. }
+                | Event::CorpusPut { created: true, .. }
                 | Event::CorpusResumed { .. }
                 | Event::SessionOpened { .. }
                 | Event::TenancyChanged { .. }

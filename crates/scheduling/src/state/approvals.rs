@@ -70,7 +70,8 @@ impl State {
             ApprovalCommand::Approve { tenant, url, by } => self.approve(tenant, &url, by)?,
             ApprovalCommand::Revoke { tenant, url } => {
                 let url = location::normalize(&url);
-                if !self.approvals.contains(&tenant, &url) {
+                let was_kept = self.revoke_in_deleted(&tenant, &url);
+                if !was_kept && !self.approvals.contains(&tenant, &url) {
                     return Err(Rejection::UnknownApproval { url });
                 }
                 Arc::make_mut(&mut self.approvals.locations).retain(|key, _| key.tenant != tenant || key.url != url);
@@ -105,15 +106,21 @@ impl State {
         by: Author,
         events: &mut Vec<Event>,
     ) -> Result<(), Rejection> {
+        let returning = self.deleted_corpus(key, &spec.url).map(|deleted| deleted.stored.clearance.clone());
         if by == Author::Analyst {
             if self.approved_location(&key.tenant, &spec.url).is_none() {
                 return Err(Rejection::NotApproved { url: spec.url });
             }
             self.check_added_by_analyst(key)?;
+            if matches!(returning, Some(None | Some(Clearance::Curated))) {
+                return Err(Rejection::Curated { corpus: key.name.clone() });
+            }
         }
         // Changing a corpus's limits does not approve its location. If a curator adds a suspended corpus again, the
-        // curator becomes its author.
-        let keeps_author = self.corpus_id(key).is_some_and(|id| !self.is_suspended(id));
+        // curator becomes its author. A deleted corpus returns with its author, because a new one would approve a
+        // location that may have been revoked.
+        let keeps_author =
+            self.corpus_id(key).is_some_and(|id| !self.is_suspended(id)) || matches!(returning, Some(Some(_)));
         self.put_corpus(key.clone(), spec, events)?;
         if let Some(id) = self.corpus_id(key).filter(|_| !keeps_author) {
             if self.is_suspended(id) {
@@ -159,7 +166,7 @@ impl State {
     }
 
     /// Matches every analyst's corpus against the current approvals. Runs in O(corpora × depth × log approvals).
-    fn update_clearances(&mut self, events: &mut Vec<Event>) {
+    pub(super) fn update_clearances(&mut self, events: &mut Vec<Event>) {
         let of_analysts = self.approvals.clearances.iter().filter(|(_, clearance)| **clearance != Clearance::Curated);
         let changed = of_analysts.filter_map(|(id, before)| {
             let corpus = self.corpus(*id)?;

@@ -47,6 +47,7 @@ impl State {
     /// decisions, tokens, destinations, feeds and policies.
     pub fn tenants(&self) -> BTreeSet<&Tenant> {
         (self.corpus_ids.keys().map(|key| &key.tenant))
+            .chain(self.deleted.keys().map(|(key, _)| &key.tenant))
             .chain(self.ruleset_ids.keys().map(|key| &key.tenant))
             .chain(self.approvals().map(|(key, _)| &key.tenant))
             .chain(self.shares.keys())

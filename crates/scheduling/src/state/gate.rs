@@ -78,6 +78,7 @@ impl State {
         let tenant = match command {
             Command::PutCorpus { key: CorpusKey { tenant, .. }, .. }
             | Command::DeleteCorpus { key: CorpusKey { tenant, .. } }
+            | Command::Deletion { key: CorpusKey { tenant, .. }, .. }
             | Command::PutRuleset { key: RulesetKey { tenant, .. }, .. }
             | Command::SetRulesetState { key: RulesetKey { tenant, .. }, .. }
             | Command::SkipDisabledRules { key: RulesetKey { tenant, .. } }

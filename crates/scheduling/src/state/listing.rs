@@ -98,15 +98,21 @@ impl State {
     /// Call this on a state restored from a backup. Events that were acknowledged since the backup are not sent again.
     pub fn invalidate_listings(&mut self) {
         let with_events = self.corpora().filter(|(_, corpus)| corpus.spec.events.is_some());
-        let (now, has_format) = (self.now, self.format >= LIVE_LANE_FORMAT);
         for id in with_events.map(|(id, _)| id).collect::<Vec<_>>() {
-            if let Some(corpus) = self.corpus_mut(id) {
-                corpus.request_listing(now);
-                corpus.discovery.was_listed |= has_format && corpus.listing.last_done_at.is_some();
-                corpus.listing.last_done_at = None;
-            }
-            self.update_progress(id);
+            self.invalidate_listing(id);
         }
+    }
+
+    /// Requests a listing of a corpus, and makes the corpus count as not yet listed until then.
+    pub(super) fn invalidate_listing(&mut self, id: CorpusId) {
+        let now = self.now;
+        let has_format = self.format >= LIVE_LANE_FORMAT;
+        if let Some(corpus) = self.corpus_mut(id) {
+            corpus.request_listing(now);
+            corpus.discovery.was_listed |= has_format && corpus.listing.last_done_at.is_some();
+            corpus.listing.last_done_at = None;
+        }
+        self.update_progress(id);
     }
 
     fn listed_corpus(&self, lease: LeaseId) -> Result<CorpusId, Rejection> {

@@ -29,6 +29,9 @@ impl<'de> Deserialize<'de> for State {
                 Arc::make_mut(coverage).count_all_missing(corpus);
             }
         }
+        for deleted in state.deleted.values_mut() {
+            Arc::make_mut(deleted).stored.count_all_missing();
+        }
         Ok(state)
     }
 }

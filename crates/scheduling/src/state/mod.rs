@@ -7,9 +7,11 @@ mod approvals;
 mod archives;
 mod audit;
 mod budget;
+mod catch_up;
 mod cell;
 mod compaction;
 mod datasets;
+mod deleted;
 mod disabled;
 mod discovery;
 mod effects;
@@ -152,6 +154,9 @@ pub struct State {
     /// The restored tenants that wait for confirmation. Always empty in a cell. Added in log format 15.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     held: BTreeSet<Tenant>,
+    /// The deleted corpora whose results are kept, by key and URL. Added in log format 16.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    deleted: BTreeMap<(CorpusKey, String), Arc<crate::DeletedCorpus>>,
 }
 
 impl State {
@@ -183,6 +188,10 @@ impl State {
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec, &mut events),
             Command::DeleteCorpus { key } => {
                 self.delete_corpus(&key, &mut events);
+                Ok(())
+            }
+            Command::Deletion { key, command } => {
+                self.apply_deletion(&key, command, &mut events);
                 Ok(())
             }
             Command::PutRuleset {
@@ -421,18 +430,17 @@ impl State {
         }
         discovery::check_spec(&spec)?;
         if let Some(id) = self.corpus_id(&key) {
-            let corpus = self.corpora.get_mut(&id).ok_or(Rejection::UnknownCorpus)?;
-            if corpus.spec.url != spec.url {
-                return Err(Rejection::UrlImmutable { url: spec.url });
-            }
-            let before = corpus.spec.clone();
-            Arc::make_mut(corpus).set_spec(spec, self.now);
-            self.follow_dataset_settings(id, Some(&before));
-            self.record_gating_versions(id);
+            self.change_corpus(id, spec)?;
             events.push(Event::CorpusPut { corpus: id, created: false });
             return Ok(());
         }
         let id = CorpusId(next_id(self.last_ids().1)?);
+        if self.bring_back(id, &key, &spec.url) {
+            self.change_corpus(id, spec)?;
+            events.push(Event::CorpusPut { corpus: id, created: true });
+            self.update_clearances(events);
+            return Ok(());
+        }
         self.corpus_ids.insert(key.clone(), id);
         self.corpora.insert(id, Arc::new(Corpus::new(key, spec, self.now)));
         self.follow_dataset_settings(id, None);
@@ -442,18 +450,38 @@ impl State {
         Ok(())
     }
 
-    /// Deletes a corpus. Does nothing if it does not exist.
+    fn change_corpus(&mut self, id: CorpusId, spec: CorpusSpec) -> Result<(), Rejection> {
+        let corpus = self.corpora.get_mut(&id).ok_or(Rejection::UnknownCorpus)?;
+        if corpus.spec.url != spec.url {
+            return Err(Rejection::UrlImmutable { url: spec.url });
+        }
+        let before = corpus.spec.clone();
+        Arc::make_mut(corpus).set_spec(spec, self.now);
+        self.follow_dataset_settings(id, Some(&before));
+        self.record_gating_versions(id);
+        Ok(())
+    }
+
+    /// Deletes a corpus and its results. Does nothing if it does not exist.
     fn delete_corpus(&mut self, key: &CorpusKey, events: &mut Vec<Event>) {
-        let Some(id) = self.corpus_ids.remove(key) else {
-            return;
-        };
+        let Some(id) = self.corpus_id(key) else { return };
+        self.end_jobs_of_corpus(id, events);
+        self.queue_corpus_removal(id);
+        self.remove_corpus(id, key, events);
+    }
+
+    fn end_jobs_of_corpus(&mut self, id: CorpusId, events: &mut Vec<Event>) {
         let of_corpus = |lease: &Lease| lease.work.corpus() == id;
         let leases: Vec<_> =
             self.leases.iter().filter(|(_, lease)| of_corpus(lease)).map(|(lease, _)| *lease).collect();
         for lease in leases {
             self.take_lease(lease, events); // late results will be rejected
         }
-        self.queue_corpus_removal(id);
+    }
+
+    /// Takes a corpus out of the state. It must have no running job.
+    fn remove_corpus(&mut self, id: CorpusId, key: &CorpusKey, events: &mut Vec<Event>) {
+        self.corpus_ids.remove(key);
         self.forget_alert_history(id, None);
         let pattern = self.corpora.remove(&id).and_then(|corpus| corpus.spec.host_pattern.clone());
         if let Some(triage) = self.triage.get_mut(&key.tenant) {

@@ -91,6 +91,10 @@ impl State {
                 let corpora = self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
                 let rows =
                     corpora.map(|(id, corpus)| corpus.segment_count() as usize * (1 + self.coverage_of(id).count()));
+                let deleted = self.deleted_corpora().filter(|deleted| deleted.corpus().key.tenant == *tenant);
+                let rows = rows.chain(
+                    deleted.map(|deleted| deleted.corpus().segment_count() as usize * (1 + deleted.stored.hunts.len())),
+                );
                 // These sizes are estimated from counts, not measured. Measuring would encode the tenant's tables for
                 // each check, and a new field would make members on different releases compute different deadlines.
                 let triage_bytes = self.triage(tenant).map_or(0, Triage::estimated_size) as u64
@@ -264,12 +268,14 @@ impl State {
         let copy = self.staged_copy(tenant, digest)?;
         // The given floor may be too low. Raise it above every lease that the imported findings refer to, so that new
         // findings cannot overwrite them.
-        let findings = copy.0.corpora.iter().flat_map(|it| it.hunts.values()).flat_map(|it| it.coverage.findings());
+        let hunts = || copy.0.all_corpora().flat_map(|corpus| corpus.hunts.values());
+        let findings = hunts().flat_map(|hunt| hunt.coverage.findings());
+        let alerted = copy.0.deleted.iter().flat_map(|deleted| deleted.alerted_objects());
         let queued = copy.0.alerts.iter().flat_map(|alerts| alerts.objects()).map(|(.., object)| object.lease);
         let pinned = copy.0.pins().chain(copy.0.objects_of_effects()).map(|pin| pin.lease);
-        let hunts = copy.0.corpora.iter().flat_map(|corpus| corpus.hunts.values());
-        let values = hunts.flat_map(|hunt| hunt.coverage.values_objects()).map(|(_, object)| object.lease);
+        let values = hunts().flat_map(|hunt| hunt.coverage.values_objects()).map(|(_, object)| object.lease);
         let leases = findings.map(|(_, found)| found.lease).chain(values).chain(queued).chain(pinned);
+        let leases = leases.chain(alerted.map(|(.., object)| object.lease));
         let floor = leases.map(|lease| lease.index + 1).fold(lease_floor, u64::max);
         // Do not subtract the current log index from the floor. This cell may be restored from a backup and activate
         // the tenant again. It must then still avoid the lease IDs that it granted before the restore.

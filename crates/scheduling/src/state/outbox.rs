@@ -193,16 +193,27 @@ impl State {
     }
 
     /// Queues the alerts for the current results of a ruleset that has been silent until now. With a `horizon`, only
-    /// later files alert.
+    /// later files alert. The results in a deleted corpus alert when it returns.
     pub(super) fn queue_current_findings(&mut self, ruleset: RulesetId, horizon: Option<Horizon>) {
+        let Some(key) = self.ruleset(ruleset).map(|ruleset| ruleset.key.clone()) else { return };
+        for deleted in self.deleted_with_hunt(&key) {
+            deleted.due_alerts.entry(key.name.clone()).or_insert(horizon);
+        }
+        let corpora: Vec<_> = self.corpora.keys().copied().collect();
+        self.queue_findings_in(&corpora, ruleset, horizon);
+    }
+
+    /// Like [`Self::queue_current_findings`], for the results in `corpora`.
+    pub(super) fn queue_findings_in(&mut self, corpora: &[CorpusId], ruleset: RulesetId, horizon: Option<Horizon>) {
         let Some(tenant) = self.ruleset(ruleset).map(|ruleset| ruleset.key.tenant.clone()) else { return };
         let mut entries = Vec::new();
-        for hunt in self.corpora().filter_map(|(corpus, _)| self.alerted_hunt(corpus, ruleset)) {
+        for hunt in corpora.iter().filter_map(|corpus| self.alerted_hunt(*corpus, ruleset)) {
             let is_wanted =
                 |entry: &OutboxEntry| hunt.alerts.destinations().any(|(name, it)| entry.is_for(name, &it.spec));
             let mut current = hunt.current_entries(hunt.wants_unscanned());
             if let Some(horizon) = horizon {
-                current = current.into_iter().filter_map(|entry| hunt.restrict_to_later(entry, horizon)).collect();
+                current =
+                    current.into_iter().filter_map(|entry| restrict_to_later(hunt.corpus, entry, horizon)).collect();
             }
             entries.extend(current.into_iter().filter(is_wanted));
         }
@@ -223,7 +234,7 @@ impl State {
         Some(AlertedHunt { key, corpus, coverage, alerts, now: self.now })
     }
 
-    fn alerts_mut(&mut self, tenant: &Tenant) -> Option<&mut Alerts> {
+    pub(super) fn alerts_mut(&mut self, tenant: &Tenant) -> Option<&mut Alerts> {
         self.alerts.get_mut(tenant).map(Arc::make_mut)
     }
 }
@@ -273,24 +284,24 @@ impl AlertedHunt<'_> {
         entries.collect()
     }
 
-    /// Restricts an entry to the files that arrived after `horizon`. Returns `None` if it has nothing left to report.
-    fn restrict_to_later(&self, mut entry: OutboxEntry, horizon: Horizon) -> Option<OutboxEntry> {
-        let Some(scope) = horizon.scope(QuietRules::All, self.corpus, entry.segment) else { return Some(entry) };
-        entry.unscanned.retain(|(file, _)| !scope.covers_file(file.0));
-        if scope.later.is_empty() || (entry.findings.is_none() && entry.unscanned.is_empty()) {
-            return None;
-        }
-        if entry.unscanned.is_empty() {
-            entry.corpus_url.clear();
-        }
-        Arc::make_mut(entry.plan.get_or_insert_default()).quiet.push(scope);
-        Some(entry)
-    }
-
     fn wants_unscanned(&self) -> bool {
         let mut specs = self.alerts.destinations().map(|(_, destination)| &destination.spec);
         specs.any(|spec| spec.unscanned && spec.filter.selects_hunt(&self.key.ruleset, &self.key.corpus))
     }
+}
+
+/// Restricts an entry to the files that arrived after `horizon`. Returns `None` if it has nothing left to report.
+pub(super) fn restrict_to_later(corpus: &Corpus, mut entry: OutboxEntry, horizon: Horizon) -> Option<OutboxEntry> {
+    let Some(scope) = horizon.scope(QuietRules::All, corpus, entry.segment) else { return Some(entry) };
+    entry.unscanned.retain(|(file, _)| !scope.covers_file(file.0));
+    if scope.later.is_empty() || (entry.findings.is_none() && entry.unscanned.is_empty()) {
+        return None;
+    }
+    if entry.unscanned.is_empty() {
+        entry.corpus_url.clear();
+    }
+    Arc::make_mut(entry.plan.get_or_insert_default()).quiet.push(scope);
+    Some(entry)
 }
 
 /// Returns the files in `done` that were not fully scanned and still need an alert. `before` holds those of the

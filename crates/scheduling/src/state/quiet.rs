@@ -42,12 +42,21 @@ impl State {
             return Vec::new();
         };
         let queued = self.alerts(&ruleset.key.tenant).map(|alerts| alerts.quiet_versions_of(&ruleset.key.name));
+        let mut queued = queued.unwrap_or_default();
+        let mut kept_hunts = Vec::new();
+        for deleted in self.deleted_corpora().filter(|deleted| deleted.corpus().key.tenant == ruleset.key.tenant) {
+            let Some(coverage) = deleted.coverage(&ruleset.key.name) else { continue };
+            kept_hunts.push((deleted.corpus(), coverage));
+            for history in deleted.alert_history.get(&ruleset.key.name).into_iter().flat_map(|hunt| hunt.values()) {
+                queued.extend(history.quiet_rules.iter().filter_map(|rules| rules.version()));
+            }
+        }
         let mut finished = Vec::new();
         for (number, _) in ruleset.quiet_versions.iter() {
             let awaits_retries = ruleset.version(number).is_some();
-            let mut hunts =
-                self.corpora().filter_map(|(corpus_id, corpus)| Some((corpus, self.coverage(corpus_id, id)?)));
-            let is_needed = queued.as_ref().is_some_and(|queued| queued.contains(&number))
+            let hunts = self.corpora().filter_map(|(corpus_id, corpus)| Some((corpus, self.coverage(corpus_id, id)?)));
+            let mut hunts = hunts.chain(kept_hunts.iter().copied());
+            let is_needed = queued.contains(&number)
                 || hunts.any(|hunt| ruleset.quiet_versions.affects(number, hunt, awaits_retries));
             if !is_needed {
                 finished.push(number);

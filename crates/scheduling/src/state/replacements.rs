@@ -12,8 +12,8 @@ use types::{
 
 use super::State;
 use crate::{
-    Alerts, Corpus, Coverage, EFFECTS_FORMAT, FindingsObject, Pin, Replacement, ReplacementCause, Ruleset, ScanDone,
-    Target,
+    Alerts, Corpus, Coverage, DeletedCorpus, EFFECTS_FORMAT, FindingsObject, Pin, Replacement, ReplacementCause,
+    Ruleset, ScanDone, Target,
 };
 
 /// The results of a ruleset that is not hidden, in one corpus.
@@ -95,9 +95,20 @@ impl State {
         let Some(results) = self.results(corpus, ruleset) else { return };
         let tenant = results.ruleset.key.tenant.clone();
         if self.sends_events(&tenant) {
-            let segments = results.coverage.findings().map(|(segment, _)| segment);
-            let replacements = segments.map(|segment| results.replacement(segment, cause.clone(), None)).collect();
+            let replacements = results.removals(cause);
             self.queue_replacements(&tenant, replacements);
+        }
+    }
+
+    /// Like [`Self::queue_hunt`], for a hunt in a deleted corpus.
+    pub(super) fn queue_deleted_hunt(&mut self, deleted: &DeletedCorpus, name: &Name, cause: &ReplacementCause) {
+        let corpus = deleted.corpus();
+        let tenant = &corpus.key.tenant;
+        let ruleset = self.ruleset_named(tenant, name).and_then(|id| self.ruleset(id));
+        let (Some(ruleset), Some(coverage)) = (ruleset, deleted.coverage(name)) else { return };
+        if self.sends_events(tenant) && !ruleset.is_hidden() {
+            let replacements = Results { corpus, ruleset, coverage }.removals(cause);
+            self.queue_replacements(tenant, replacements);
         }
     }
 
@@ -184,6 +195,11 @@ impl Results<'_> {
         let (gone, carried) =
             (copy(self.corpus.gone_bitmap(segment)), copy(self.coverage.ended.carried().get(segment)));
         Replacement { cause, before, after, gone, carried }
+    }
+
+    /// Describes the removal of all findings.
+    fn removals(&self, cause: &ReplacementCause) -> Vec<Replacement> {
+        self.coverage.findings().map(|(segment, _)| self.replacement(segment, cause.clone(), None)).collect()
     }
 
     /// Returns the replacements for the earlier entries whose content a result found again. The result supersedes their

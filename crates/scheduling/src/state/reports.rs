@@ -171,6 +171,7 @@ impl State {
             self.ended.remove(&(corpus, id));
             self.delete_hunt(corpus, id, events);
         }
+        self.delete_kept_hunts(key);
         self.rulesets.remove(&id);
         self.ruleset_ids.remove(key);
         self.last_deleted_ruleset = self.last_deleted_ruleset.max(id.0);

@@ -95,6 +95,12 @@ impl State {
                 }
             }
         }
+        for (id, versions) in &deleted {
+            let Some(key) = self.ruleset(*id).map(|ruleset| ruleset.key.clone()) else { continue };
+            for hunt in self.deleted_with_hunt(&key).filter_map(|corpus| corpus.stored.hunts.get_mut(&key.name)) {
+                versions.iter().for_each(|version| Arc::make_mut(&mut hunt.coverage).delete_hunt(*version));
+            }
+        }
     }
 
     /// Deletes all of a ruleset's results in a corpus. The hunt must have no running scan.
@@ -147,6 +153,12 @@ impl State {
         let mut referenced: BTreeSet<_> = self.rulesets().map(|(id, ruleset)| (id, ruleset.current().number)).collect();
         for ((_, ruleset), coverage) in &self.coverage {
             referenced.extend(coverage.referenced_versions().map(|version| (*ruleset, version)));
+        }
+        for deleted in self.deleted_corpora() {
+            for (name, hunt) in &deleted.stored.hunts {
+                let Some(ruleset) = self.ruleset_named(&deleted.corpus().key.tenant, name) else { continue };
+                referenced.extend(hunt.coverage.referenced_versions().map(|version| (ruleset, version)));
+            }
         }
         for (_, Target { ruleset, from, to }) in self.scans() {
             referenced.extend([Some(to), from].into_iter().flatten().map(|version| (ruleset, version)));

@@ -23,6 +23,21 @@ impl State {
         self.corpora.values_mut().for_each(|corpus| Arc::make_mut(corpus).visit_times(&clamp));
         self.coverage.values_mut().for_each(|coverage| Arc::make_mut(coverage).visit_times(&clamp));
         self.coverage.values_mut().for_each(|coverage| Arc::make_mut(coverage).ended.rewind(to));
+        for deleted in self.deleted.values_mut().map(Arc::make_mut) {
+            clamp(&mut deleted.deleted_at);
+            deleted.approval.iter_mut().for_each(|approval| clamp(&mut approval.at));
+            for horizon in deleted.due_alerts.values_mut().flatten() {
+                clamp(&mut horizon.at);
+                clamp(&mut horizon.first_listing_at);
+            }
+            deleted.stored.corpus.visit_times(&clamp);
+            for hunt in deleted.stored.hunts.values_mut() {
+                hunt.ended_at.iter_mut().for_each(clamp);
+                let coverage = Arc::make_mut(&mut hunt.coverage);
+                coverage.visit_times(&clamp);
+                coverage.ended.rewind(to);
+            }
+        }
         self.alerts.values_mut().for_each(|alerts| Arc::make_mut(alerts).visit_times(&clamp));
         self.triage.values_mut().for_each(|triage| Arc::make_mut(triage).rewind(to));
         self.chains.values_mut().for_each(|chains| Arc::make_mut(chains).rewind(to));

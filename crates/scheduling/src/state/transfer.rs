@@ -22,10 +22,12 @@ impl State {
         let Self {
             corpora,
             rulesets,
-            coverage,
+            deleted,
             shares,
-            approvals: Approvals { locations, clearances },
-            ended,
+            // `export_corpus` copies the clearances, and the next two fields.
+            approvals: Approvals { locations, clearances: _ },
+            coverage: _,
+            ended: _,
             prefixes: Prefixes { allowed, outside: _ },
             triage,
             tokens,
@@ -52,13 +54,8 @@ impl State {
             has_lifecycle: _,
             held: _,
         } = self;
-        let export_corpus = |(id, corpus): (&CorpusId, &Arc<Corpus>)| {
-            let hunts = coverage.range((*id, RulesetId(0))..=(*id, RulesetId(u32::MAX))).map(|(key, coverage)| {
-                let hunt = TenantHunt { coverage: Arc::clone(coverage), ended_at: ended.get(key).copied() };
-                (rulesets[&key.1].key.name.clone(), hunt)
-            });
-            TenantCorpus { corpus: corpus.exported(), clearance: clearances.get(id).cloned(), hunts: hunts.collect() }
-        };
+        let own = corpora.iter().filter(|(_, corpus)| corpus.key.tenant == *tenant);
+        let kept = deleted.values().filter(|deleted| deleted.corpus().key.tenant == *tenant);
         let approvals = locations.iter().filter(|(key, _)| key.tenant == *tenant).map(|(key, approval)| {
             let corpus = key.corpus.and_then(|id| corpora.get(&id)).map(|corpus| corpus.key.name.clone());
             ((key.url.clone(), corpus), approval.clone())
@@ -70,7 +67,7 @@ impl State {
             allowed_prefixes: allowed.get(tenant).cloned(),
             approvals: approvals.collect(),
             rulesets: rulesets.values().filter(|ruleset| ruleset.key.tenant == *tenant).cloned().collect(),
-            corpora: corpora.iter().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(export_corpus).collect(),
+            corpora: own.map(|(id, corpus)| self.export_corpus(*id, corpus)).collect(),
             triage: triage.get(tenant).cloned(),
             tokens: tokens.get(tenant).cloned(),
             alerts: alerts.get(tenant).cloned(),
@@ -78,8 +75,18 @@ impl State {
             policy: policies.get(tenant).cloned(),
             chains: chains.get(tenant).cloned(),
             effects: effects.get(tenant).cloned(),
+            deleted: kept.map(|deleted| Arc::new(deleted.exported())).collect(),
         };
         TenantState(Contents { format: contents.required_format(), ..contents })
+    }
+
+    /// Returns a copy of a corpus and its hunts that contains no IDs.
+    pub(super) fn export_corpus(&self, id: CorpusId, corpus: &Corpus) -> TenantCorpus {
+        let hunts = self.coverage.range((id, RulesetId(0))..=(id, RulesetId(u32::MAX))).map(|(key, coverage)| {
+            let hunt = TenantHunt { coverage: Arc::clone(coverage), ended_at: self.ended.get(key).copied() };
+            (self.rulesets[&key.1].key.name.clone(), hunt)
+        });
+        TenantCorpus { corpus: corpus.exported(), clearance: self.clearance(id).cloned(), hunts: hunts.collect() }
     }
 
     /// Returns a standalone state with only this tenant. Its corpus and ruleset IDs start after `last_corpus` and
@@ -118,7 +125,12 @@ impl State {
             policy,
             chains,
             effects,
+            deleted,
         } = copy;
+        for deleted in deleted {
+            let corpus = deleted.corpus();
+            self.deleted.insert((corpus.key.clone(), corpus.spec.url.clone()), Arc::new(deleted.imported()));
+        }
         self.triage.extend(triage.clone().map(|triage| (tenant.clone(), triage)));
         self.chains.extend(chains.clone().map(|chains| (tenant.clone(), chains)));
         self.effects.extend(effects.clone().map(|effects| (tenant.clone(), effects)));
@@ -166,6 +178,7 @@ impl State {
         let Self {
             corpora,
             corpus_ids,
+            deleted,
             last_deleted_corpus,
             rulesets,
             ruleset_ids,
@@ -209,6 +222,7 @@ impl State {
         outside.retain(|corpus| corpora.contains_key(corpus));
         Arc::make_mut(clearances).retain(|corpus, _| corpora.contains_key(corpus));
         Arc::make_mut(locations).retain(|key, _| key.tenant != *tenant);
+        deleted.retain(|(key, _), _| key.tenant != *tenant);
         shares.remove(tenant);
         allowed.remove(tenant);
         triage.remove(tenant);

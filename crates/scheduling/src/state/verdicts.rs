@@ -167,10 +167,20 @@ impl State {
     }
 
     /// Returns the tenant's gated corpora that a destination selects, or else those that it does not.
-    fn gated_corpora(&mut self, key: &DestinationKey, are_selected: bool) -> impl Iterator<Item = &mut Corpus> {
+    ///
+    /// Deleted corpora are included, so that their queues are right when they return.
+    pub(super) fn gated_corpora(
+        &mut self,
+        key: &DestinationKey,
+        are_selected: bool,
+    ) -> impl Iterator<Item = &mut Corpus> {
         let destination = self.alerts.get(&key.tenant).and_then(|alerts| alerts.destination(&key.name));
         let is_selected = move |name: &Name| destination.is_some_and(|it| it.spec.selects_verdicts_of(name));
-        let gated = self.corpora.values_mut().filter(|it| it.spec.is_gated() && it.key.tenant == key.tenant);
-        gated.filter(move |corpus| is_selected(&corpus.key.name) == are_selected).map(Arc::make_mut)
+        let is_wanted = move |corpus: &Corpus| {
+            corpus.spec.is_gated() && corpus.key.tenant == key.tenant && is_selected(&corpus.key.name) == are_selected
+        };
+        let live = self.corpora.values_mut().filter(move |corpus| is_wanted(corpus)).map(Arc::make_mut);
+        let deleted = self.deleted.values_mut().filter(move |deleted| is_wanted(deleted.corpus()));
+        live.chain(deleted.map(|deleted| &mut Arc::make_mut(deleted).stored.corpus))
     }
 }

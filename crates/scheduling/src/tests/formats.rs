@@ -14,7 +14,7 @@ use types::{
 
 use super::harness::{
     clean, corpus_key, create_token, destination_key, destination_spec, disable_only, listed_archive, push,
-    push_yara_x, put_destination, ruleset_key, spec_with_header,
+    push_yara_x, put_destination, put_destination_since, ruleset_key, spec_with_header,
 };
 use crate::{
     AccessCommand, Advance, AlertCommand, ApprovalCommand, AttemptResult, Author, BucketReads, BudgetChange,
@@ -145,6 +145,7 @@ fn job_commands() -> Vec<(u32, Command)> {
         (12, Command::RaiseArchiveFormats { corpus: CORPUS, version: 2 }),
         (11, Command::Relist { corpus: CORPUS }),
         (16, Command::Gaps { corpus: CORPUS, command: crate::GapCommand::AcknowledgePaths }),
+        (16, Command::Deletion { key: corpus_key("files"), command: crate::DeletionCommand::Expire }),
         (6, repair(vec![])),
         (12, repair(vec![SegmentOrdinal(0)])),
         (13, Command::ReplaceManifests { corpus: CORPUS, manifests: vec![] }),
@@ -244,6 +245,7 @@ fn tenant_commands() -> Vec<(u32, Command)> {
         (13, destination(DestinationSpec { triage: true, ..destination_spec() })),
         (13, destination(DestinationSpec { verdicts: true, ..destination_spec() })),
         (14, destination(DestinationSpec { role_arn: Some("role".to_owned()), ..destination_spec() })),
+        (16, put_destination_since("hook", Timestamp(1))),
         (12, Command::Alerts(AlertCommand::Gone { key: destination_key("hook"), generation: 1, revision: 1 })),
         (12, disable_only(&["noisy"])),
         (15, Command::Policy(PolicyCommand { tenant: tenant(), user: user(), change: severity })),

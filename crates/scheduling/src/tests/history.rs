@@ -24,9 +24,9 @@ use super::{
     scale_history::{discovery_result, expire, grant_job, report_index, settle_job, with_scale_settings},
 };
 use crate::{
-    ApprovalCommand, AttemptResult, Author, Capabilities, Command, Event, FreeSlots, Grant, ListingResult,
-    NEWEST_FORMAT, Planner, Priority, QUERY_LIFETIME_MS, RescanScope, Reservations, RulesetResult, RulesetState,
-    ScanDone, SetTriage, Share, Stamp, State, Target, TokenCommand, TriageState, Work,
+    ApprovalCommand, AttemptResult, Author, Capabilities, Command, DeletedCorpus, DeletionCommand, Event, FreeSlots,
+    Grant, ListingResult, NEWEST_FORMAT, Planner, Priority, QUERY_LIFETIME_MS, RescanScope, Reservations,
+    RulesetResult, RulesetState, ScanDone, SetTriage, Share, Stamp, State, Target, TokenCommand, TriageState, Work,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +73,8 @@ pub(super) enum Kind {
     Datasets,
     /// Pushes a version that is quiet or accepts losses.
     Quiet,
+    /// Deletes a corpus but keeps its results, brings one back, or discards one.
+    Deletion,
 }
 
 /// The simulated leader's state between steps: its planner, grants in flight and clock.
@@ -139,6 +141,7 @@ impl Leader {
             Kind::ExpireQuery => expire_query(state, self.at, rng).unwrap_or_else(|| query_command(state, rng)),
             Kind::PutCorpus => put_corpus(rng),
             Kind::DeleteCorpus => Command::DeleteCorpus { key: corpus_key(rng.pick(&["a/x", "a/y", "b/x", "b/y"])) },
+            Kind::Deletion => deletion(state, rng),
             Kind::Approvals => Command::Approvals(approvals(state, rng)),
             Kind::Push => push(rng),
             Kind::Quiet => with_options(state, push(rng), rng),
@@ -316,6 +319,22 @@ fn put_corpus(rng: &mut Rng) -> Command {
         ..CorpusSpec::default()
     };
     Command::PutCorpus { key: corpus_key(key), spec: with_scale_settings(spec, rng) }
+}
+
+fn deletion(state: &State, rng: &mut Rng) -> Command {
+    let deleted: Vec<_> = state.deleted_corpora().map(DeletedCorpus::corpus).collect();
+    let Some(corpus) = rng.try_pick(&deleted) else {
+        let key = corpus_key(rng.pick(&["a/x", "a/y", "b/x"]));
+        return Command::Deletion { key, command: DeletionCommand::Keep { keep_ms: rng.pick(&[5_000, 1 << 40]) } };
+    };
+    let key = corpus.key.clone();
+    let spec = corpus.spec.clone();
+    match rng.below_u32(8) {
+        0 => Command::Deletion { key, command: DeletionCommand::Discard },
+        1 | 2 => Command::Deletion { key, command: DeletionCommand::Expire },
+        3 => Command::Approvals(ApprovalCommand::PutCorpus { key, spec, by: Author::Analyst }),
+        _ => Command::PutCorpus { key, spec },
+    }
 }
 
 fn set_containers(state: &State, rng: &mut Rng) -> Command {

@@ -15,12 +15,12 @@ use proptest::{
 use super::{
     grantable::grantable,
     history::{Kind, Leader},
-    invariants::{SerializationInvariants, consistent_effects},
+    invariants::{SerializationInvariants, consistent_effects, kept_results},
 };
 use crate::{
     Command, Event, EventReason, Lane, QueryChange, Stamp, State,
     invariants::{Invariants, Step},
-    model::Model,
+    model::{Model, SliceCheck},
 };
 
 const COMMANDS: usize = 200;
@@ -131,10 +131,15 @@ fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
         log.push((stamp, command.clone()));
         let before = state.clone();
         let events = state.apply(stamp, command.clone());
-        assert_eq!(events, model.apply(stamp, command.clone()));
+        if SliceCheck::can_follow(&before, &command) {
+            assert_eq!(events, model.apply(stamp, command.clone()));
+            assert_eq!(events, restarted_model.apply(stamp, command.clone()));
+        } else {
+            model = Model::from_state(&state);
+            restarted_model = Model::from_state(&state);
+        }
         leader.on_event(&state, &events);
         assert_eq!(model.differences(&state), no_differences);
-        assert_eq!(events, restarted_model.apply(stamp, command.clone()));
         if at % REINIT_INTERVAL == REINIT_INTERVAL - 1 {
             assert_eq!(restarted_model.differences(&state), no_differences, "model initialized from an earlier state");
             restarted_model = Model::from_state(&state);
@@ -146,6 +151,7 @@ fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
         invariants.check(&step);
         encoded.check(&step);
         consistent_effects::check(&step);
+        kept_results::check(&step);
     }
 }
 
@@ -279,6 +285,38 @@ fn histories_with_checks_match_the_reference_model() {
         checks += count_checks(log);
     }
     assert!(checks > 0, "no history has a check");
+}
+
+#[test]
+fn histories_with_deleted_corpora_match_the_reference_model() {
+    let mut runner = TestRunner::deterministic();
+    let mut returns = 0;
+    for _ in 0..testkit::budget(8, 300) {
+        let mut steps = steps_with_datasets().new_tree(&mut runner).unwrap().current();
+        for (kind, _) in steps.iter_mut().skip(50).step_by(14) {
+            *kind = Kind::Deletion;
+        }
+        let mut log = Vec::new();
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(&steps, &mut log))) {
+            panic!("{}", format_history(&log, panic.as_ref()));
+        }
+        returns += count_returns(log);
+    }
+    assert!(returns > 0, "no corpus returns with findings");
+}
+
+/// Counts the corpora in a log that have findings as soon as they are added.
+fn count_returns(log: Vec<(Stamp, Command)>) -> usize {
+    let mut state = State::default();
+    let mut returns = 0;
+    for (stamp, command) in log {
+        for event in state.apply(stamp, command) {
+            if let Event::CorpusPut { corpus, created: true } = event {
+                returns += usize::from(state.coverage_of(corpus).any(|(_, hunt)| hunt.findings().next().is_some()));
+            }
+        }
+    }
+    returns
 }
 
 /// Counts the results of checks that a log commits.

@@ -36,7 +36,7 @@ type Apply = fn(&mut State, Stamp, Command) -> Vec<Event>;
 /// each command through `apply`.
 fn differences(start: &State, log: &[(Stamp, Command)], count: u64, apply: Apply) -> Vec<String> {
     let is_barrier = |(_, command): &(Stamp, Command)| {
-        !SliceCheck::can_follow(command) || (count > 1 && SliceCheck::needs_whole_state(command))
+        !SliceCheck::can_follow(start, command) || (count > 1 && SliceCheck::needs_whole_state(command))
     };
     let (mut state, mut differences) = (start.clone(), Vec::new());
     for part in log.split_inclusive(is_barrier) {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::Name;
 
 use super::{Contents, TenantCorpus};
-use crate::{HeldReview, HuntKey, MAX_FEEDS, Ruleset, location, policy, token::MAX_TOKENS};
+use crate::{HeldReview, HuntKey, MAX_FEEDS, Ruleset, cell::MAX_LEASE_FLOOR, location, policy, token::MAX_TOKENS};
 
 impl Contents {
     /// Returns a description of the first inconsistency. Takes one pass over the results.
@@ -49,6 +49,20 @@ impl Contents {
                 return Err(format!("corpus {key} is repeated or belongs to another tenant"));
             }
             entry.check(&rulesets).map_err(|what| format!("corpus {key}: {what}"))?;
+        }
+        let mut locations: BTreeSet<_> =
+            self.corpora.iter().map(|entry| (&entry.corpus.key, &entry.corpus.spec.url)).collect();
+        for deleted in &self.deleted {
+            let key = &deleted.corpus().key;
+            if key.tenant != self.tenant || !locations.insert((key, &deleted.corpus().spec.url)) {
+                return Err(format!("deleted corpus {key} is repeated or belongs to another tenant"));
+            }
+            deleted.stored.check(&rulesets).map_err(|what| format!("deleted corpus {key}: {what}"))?;
+            if deleted.alert_history.keys().any(|ruleset| deleted.coverage(ruleset).is_none())
+                || deleted.alerted_objects().any(|(.., object)| object.lease.index >= MAX_LEASE_FLOOR)
+            {
+                return Err(format!("deleted corpus {key}: the history of alerts is inconsistent"));
+            }
         }
         let is_hunted = |hunt: &HuntKey| {
             self.corpora.iter().any(|it| it.corpus.key.name == hunt.corpus && it.hunts.contains_key(&hunt.ruleset))

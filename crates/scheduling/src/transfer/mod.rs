@@ -69,6 +69,9 @@ pub(crate) struct Contents {
     /// The effects of the tenant's versions and results. Added in log format 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) effects: Option<Arc<crate::Effects>>,
+    /// The tenant's deleted corpora whose results are kept, sorted by name and URL. Added in log format 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) deleted: Vec<Arc<crate::DeletedCorpus>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -134,8 +137,9 @@ impl TenantState {
         }
         let mut contents = Contents::decode(&parts.concat()).ok_or(ImportError::Undecodable)?;
         contents.check().map_err(|what| ImportError::Inconsistent { what })?;
-        for TenantCorpus { corpus, hunts, .. } in &mut contents.corpora {
-            hunts.values_mut().for_each(|hunt| Arc::make_mut(&mut hunt.coverage).count_all_missing(corpus));
+        contents.corpora.iter_mut().for_each(TenantCorpus::count_all_missing);
+        for deleted in &mut contents.deleted {
+            Arc::make_mut(deleted).stored.count_all_missing();
         }
         Ok(Self(contents))
     }
@@ -152,7 +156,21 @@ impl TenantState {
     }
 }
 
+impl TenantCorpus {
+    /// Rebuilds the counts of missing files, which are not serialized.
+    pub(crate) fn count_all_missing(&mut self) {
+        for hunt in self.hunts.values_mut() {
+            Arc::make_mut(&mut hunt.coverage).count_all_missing(&self.corpus);
+        }
+    }
+}
+
 impl Contents {
+    /// Returns the live corpora, and then the deleted ones.
+    pub(crate) fn all_corpora(&self) -> impl Iterator<Item = &TenantCorpus> {
+        self.corpora.iter().chain(self.deleted.iter().map(|deleted| &deleted.stored))
+    }
+
     pub(crate) fn pins(&self) -> impl Iterator<Item = &Pin> {
         self.triage.iter().flat_map(|triage| triage.pins()).map(|(pin, _)| pin)
     }

@@ -81,6 +81,7 @@ impl Contents {
         for entry in &self.corpora {
             entry.add_objects(corpora.get(&entry.corpus.key).copied(), &mut objects);
         }
+        self.add_deleted_objects(earlier, &mut objects);
         self.add_alert_objects(earlier.and_then(|it| it.alerts.as_deref()), &mut objects);
         let earlier_triage = earlier.and_then(|it| it.triage.as_deref());
         let pins = self.pins().filter(|pin| !earlier_triage.is_some_and(|triage| triage.has_pin(pin)));
@@ -91,6 +92,21 @@ impl Contents {
         objects.sort_unstable();
         objects.dedup();
         objects
+    }
+
+    /// Adds the objects of the deleted corpora that `earlier` lacks, or has in another state.
+    fn add_deleted_objects(&self, earlier: Option<&Self>, objects: &mut Vec<TenantObject>) {
+        for deleted in &self.deleted {
+            if earlier.is_some_and(|earlier| earlier.deleted.contains(deleted)) {
+                continue;
+            }
+            deleted.stored.add_objects(None, objects);
+            for (name, segment, FindingsObject { version, lease, .. }) in deleted.alerted_objects() {
+                let ruleset = RulesetKey { tenant: self.tenant.clone(), name: name.clone() };
+                let corpus = deleted.corpus().key.clone();
+                objects.push(TenantObject::Findings(ScanAttempt { ruleset, version, corpus, segment, lease }));
+            }
+        }
     }
 
     /// Adds the storage objects that alerts refer to. They need a separate pass because alerts can outlive the scan

@@ -5,6 +5,7 @@ mod commands;
 mod compaction;
 mod copies;
 mod default_severity;
+mod deleted_corpora;
 mod delivery;
 mod drill;
 mod durability;

@@ -31,7 +31,9 @@ pub(super) fn put_corpus(site: &Cluster, tenant: &str, name: &str) -> v1::BatchW
 }
 
 fn delete_corpus(tenant: &str, name: &str) -> v1::BatchWrite {
-    v1::BatchWrite { write: Some(Write::DeleteCorpus(v1::DeleteCorpusRequest { key: key(tenant, name) })) }
+    v1::BatchWrite {
+        write: Some(Write::DeleteCorpus(v1::DeleteCorpusRequest { key: key(tenant, name), ..Default::default() })),
+    }
 }
 
 /// Sends a batch and describes each result.

@@ -90,7 +90,7 @@ impl scan_server::Scan for Leader {
     ) -> Result<Response<v1::ListCorporaResponse>, Status> {
         let corpus = |name: &&str| v1::Corpus { key: Some(key(name)), files: 7, ..v1::Corpus::default() };
         let corpora = self.corpora.borrow().iter().map(corpus).collect();
-        Ok(Response::new(v1::ListCorporaResponse { corpora }))
+        Ok(Response::new(v1::ListCorporaResponse { corpora, ..Default::default() }))
     }
 
     async fn list_segments(
@@ -357,7 +357,7 @@ async fn missing_objects_are_ignored_and_rejections_are_returned() {
     let (clients, _watchers, ReconcileTriggers { .. }) = tenant_clients();
     let client = clients.get_or_create(&tenant_key(), endpoints_at(address));
     client.set_ruleset_state("gone", v1::RulesetState::Retired).await.unwrap();
-    client.delete_corpus("gone").await.unwrap();
+    client.delete_corpus("gone", std::time::Duration::ZERO).await.unwrap();
     let request = v1::PutCorpusRequest { key: Some(key("in")), ..v1::PutCorpusRequest::default() };
     let rejected = client.put_corpus(request).await.unwrap_err();
     assert!(matches!(&rejected, super::Error::Rejected { message, .. } if message == "no such bucket"), "{rejected:?}");

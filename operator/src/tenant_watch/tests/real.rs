@@ -122,8 +122,10 @@ async fn deleted_ruleset_is_retired() {
     let retired = "spec.filter.rulesets: ruleset web is retired, so it produces no alerts; remove it from the filter";
     assert_eq!(unknown("web", "incoming").await, [retired]);
     assert!(may_remove_finalizer(client.set_ruleset_state("never-put", v1::RulesetState::Retired).await));
-    assert!(may_remove_finalizer(client.delete_corpus("incoming").await));
-    assert!(may_remove_finalizer(client.delete_corpus("incoming").await), "the corpus is already deleted");
+    for was_there in [true, false] {
+        let response = client.delete_corpus("incoming", std::time::Duration::from_secs(60)).await.unwrap();
+        assert_eq!((response.deleted, response.kept_until_ms), (was_there, None), "it never had a file");
+    }
     assert_eq!(client.corpora().await.unwrap().len(), 0);
 }
 
@@ -245,7 +247,12 @@ async fn destinations_and_feeds_are_approved_only_on_request() {
     let settings = v1::DestinationSettings { format: v1::AlertFormat::Slack.into(), ..Default::default() };
     let url = Some(v1::Secret::new(format!("{origin}/hook")));
     let request = v1::PutDestinationRequest { settings: Some(settings), url, ..Default::default() };
-    let created = client.put_destination("chat", request.clone()).await.unwrap().destination.unwrap();
+    let since_ms = Some(client.cluster_time().await.unwrap().0);
+    assert_ne!(since_ms, Some(0));
+    let request = v1::PutDestinationRequest { since_ms, ..request };
+    let response = client.put_destination("chat", request.clone()).await.unwrap();
+    assert!(response.has_applied_since);
+    let created = response.destination.unwrap();
     assert_eq!((&created.origin, created.approval.is_some()), (&origin, true));
     assert!(!client.put_destination("chat", request).await.unwrap().changed, "a restarted operator changes nothing");
     assert_eq!(client.destination("chat").await.unwrap().unwrap().settings, created.settings);

@@ -71,10 +71,10 @@ impl ObjectKey {
                     })
             }
             Self::Catalog(digest) => state
-                .corpora()
-                .any(|(_, corpus)| counts(&corpus.key.tenant) && corpus.discovery.catalogs().any(|it| it == digest)),
+                .stored_corpora()
+                .any(|corpus| counts(&corpus.key.tenant) && corpus.discovery.catalogs().any(|own| own == digest)),
             Self::Manifest(digest) | Self::Hashes(digest) | Self::Ctimes(digest) | Self::Index(digest) => {
-                state.corpora().any(|(_, corpus)| counts(&corpus.key.tenant) && corpus.has_manifest(&digest))
+                state.stored_corpora().any(|corpus| counts(&corpus.key.tenant) && corpus.has_manifest(&digest))
             }
         }
     }

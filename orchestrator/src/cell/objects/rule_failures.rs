@@ -4,6 +4,8 @@
 //! attempt's lease ID, and the state records that ID only for attempts with findings. In addition, results from older
 //! releases do not record whether any rule failed.
 
+use std::collections::BTreeSet;
+
 use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
@@ -38,27 +40,28 @@ impl Cell {
 /// Returns the storage directories that hold the tenant's results. If `only_recorded` is set, skips directories that
 /// have no rule failures according to `state`.
 fn directories(state: &State, tenant: &Tenant, only_recorded: bool) -> Vec<String> {
-    let mut dirs = Vec::new();
-    for (id, corpus) in state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant) {
-        for (ruleset, coverage) in state.coverage_of(id) {
-            let Some(ruleset) = state.ruleset(ruleset) else { continue };
-            let has_failures = |segment| coverage.rule_failures_of(SegmentOrdinal(segment)) > 0;
-            for version in ruleset.versions.iter().map(|version| version.number) {
-                let mut done = coverage.done_at(version).into_iter().flatten();
-                if done.any(|segment| !only_recorded || has_failures(segment)) {
-                    dirs.push(keys::attempts(&ruleset.key, version, &corpus.key));
+    let mut dirs = BTreeSet::new();
+    for (_, ruleset) in state.rulesets().filter(|(_, ruleset)| ruleset.key.tenant == *tenant) {
+        for corpus in state.stored_corpora().filter(|corpus| corpus.key.tenant == *tenant) {
+            for coverage in state.stored_coverage(&corpus.key, &ruleset.key) {
+                let has_failures = |segment| coverage.rule_failures_of(SegmentOrdinal(segment)) > 0;
+                for version in ruleset.versions.iter().map(|version| version.number) {
+                    let mut done = coverage.done_at(version).into_iter().flatten();
+                    if done.any(|segment| !only_recorded || has_failures(segment)) {
+                        dirs.insert(keys::attempts(&ruleset.key, version, &corpus.key));
+                    }
                 }
             }
         }
     }
-    dirs
+    dirs.into_iter().collect()
 }
 
 async fn list(store: &Store, state: &State, dir: String) -> Result<Vec<v1::ObjectStat>, Status> {
     let is_wanted = |key: &str| {
         let attempt = keys::Attempt::parse(key)?;
-        let coverage = state.coverage(state.corpus_id(&attempt.corpus)?, state.ruleset_id(&attempt.ruleset)?)?;
-        Some(is_unnamed(coverage, &attempt))
+        let mut hunts = state.stored_coverage(&attempt.corpus, &attempt.ruleset);
+        Some(hunts.any(|coverage| is_unnamed(coverage, &attempt)))
     };
     let listed = store.list(&dir).await.map_err(storage_failure)?.into_iter();
     let wanted = listed.filter(|object| is_wanted(&object.key) == Some(true));

@@ -133,7 +133,8 @@ impl Replay {
                     return Ok(window); // a window with a merge must fit into one slice
                 }
                 has_merge |= commands().any(SliceCheck::needs_whole_state);
-                if (is_sliced && has_merge) || !commands().all(SliceCheck::can_follow) {
+                let can_follow = commands().all(|command| SliceCheck::can_follow(&self.state, command));
+                if (is_sliced && has_merge) || !can_follow {
                     return Ok(Window { barrier: entry, ..window });
                 }
                 // A small command takes several times its encoded size in memory, so its own size counts too.

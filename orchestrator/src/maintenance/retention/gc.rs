@@ -22,7 +22,7 @@
 use std::collections::BTreeSet;
 
 use futures::TryStreamExt as _;
-use scheduling::{Corpus, State, Work};
+use scheduling::{Corpus, Coverage, State, Work};
 use store::{ObjectInfo, Store, keys};
 use types::{Digest, LeaseId, Name, SegmentOrdinal, Tenant, Timestamp};
 
@@ -86,7 +86,7 @@ impl<'a> LiveSet<'a> {
     pub(super) fn new(state: &'a State) -> Self {
         let mut segments = Vec::new();
         run_blocking(|| {
-            for (_, corpus) in state.corpora() {
+            for corpus in state.stored_corpora() {
                 segments.extend(corpus.segments().map(|(ordinal, it)| (short_digest(&it.manifest), corpus, ordinal)));
             }
             segments.sort_unstable_by_key(|(digest, ..)| *digest);
@@ -110,6 +110,11 @@ impl<'a> LiveSet<'a> {
         for (tenant, alerts) in state.all_alerts() {
             live.manifests.extend(alerts.manifests());
             live.for_alerts.extend(alerts.objects().map(|(ruleset, _, _, object)| (tenant, ruleset, object.lease)));
+        }
+        for deleted in state.deleted_corpora() {
+            let tenant = &deleted.corpus().key.tenant;
+            live.for_alerts
+                .extend(deleted.alerted_objects().map(|(ruleset, _, object)| (tenant, ruleset, object.lease)));
         }
         live
     }
@@ -161,7 +166,7 @@ impl GarbageCollector<'_> {
     /// Finds the catalogs and the objects of hash indexes that are due for deletion, without deleting them. The
     /// configured retention period does not apply to them.
     pub(super) async fn plan_catalogs(&self, store: &Store) -> Result<(Vec<ObjectInfo>, GcStats), store::Error> {
-        let live: BTreeSet<_> = self.state.corpora().flat_map(|(_, corpus)| corpus.discovery.catalogs()).collect();
+        let live: BTreeSet<_> = self.state.stored_corpora().flat_map(|corpus| corpus.discovery.catalogs()).collect();
         let mut runs = BTreeSet::new();
         run_blocking(|| {
             for (_, corpus) in self.state.corpora() {
@@ -272,7 +277,7 @@ impl GarbageCollector<'_> {
     /// Returns whether the output object of a scan or compaction is in use. Also returns `true` if the state could
     /// still reference the object later.
     fn may_be_referenced(&self, attempt: &keys::Attempt) -> bool {
-        let keys::Attempt { ruleset, version, corpus, segment, lease, output } = attempt;
+        let keys::Attempt { ruleset, corpus, lease, .. } = attempt;
         // If another cell owns the tenant, no future lease here can reference the object. Garbage collection is aborted
         // if the tenant starts moving to this cell.
         let is_elsewhere = self.state.tenancy(&corpus.tenant).is_some_and(|tenancy| !tenancy.phase.is_owner());
@@ -280,19 +285,21 @@ impl GarbageCollector<'_> {
         if is_future || self.state.lease(*lease).is_some() {
             return true;
         }
-        let ids = self.state.corpus_id(corpus).zip(self.state.ruleset_id(ruleset));
-        let Some(coverage) = ids.and_then(|(corpus, ruleset)| self.state.coverage(corpus, ruleset)) else {
-            return false;
-        };
-        let is_referenced =
-            coverage.findings_of(*segment).is_some_and(|found| (found.version, found.lease) == (*version, *lease));
-        match output {
-            keys::AttemptOutput::Findings => is_referenced,
-            // The state records no lease for an attempt without findings.
-            keys::AttemptOutput::RuleFailures => is_referenced || coverage.done_version(*segment) == Some(*version),
-            keys::AttemptOutput::DatasetValues => {
-                coverage.values_of(*segment).is_some_and(|object| (object.version, object.lease) == (*version, *lease))
-            }
+        self.state.stored_coverage(corpus, ruleset).any(|coverage| refers_to(coverage, attempt))
+    }
+}
+
+/// Returns whether a hunt's results use the output object of a scan or compaction.
+fn refers_to(coverage: &Coverage, attempt: &keys::Attempt) -> bool {
+    let keys::Attempt { version, segment, lease, output, .. } = attempt;
+    let is_referenced =
+        coverage.findings_of(*segment).is_some_and(|found| (found.version, found.lease) == (*version, *lease));
+    match output {
+        keys::AttemptOutput::Findings => is_referenced,
+        // The state records no lease for an attempt without findings.
+        keys::AttemptOutput::RuleFailures => is_referenced || coverage.done_version(*segment) == Some(*version),
+        keys::AttemptOutput::DatasetValues => {
+            coverage.values_of(*segment).is_some_and(|object| (object.version, object.lease) == (*version, *lease))
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use protocol::corpus_settings::values as corpus_settings;
 use scheduling::{
-    ApprovalCommand, BudgetChange, BudgetCommand, Command, CompactionCommand, Priority, ReportChange, ReportCommand,
+    ApprovalCommand, BudgetChange, BudgetCommand, Command, CompactionCommand, DeletionCommand, Priority, ReportChange, ReportCommand,
     RescanScope, Ruleset, Share, State, TokenCommand, UpdateTriage,
 };
 use types::{CorpusId, CorpusSelection, Digest, Engine, RulesetId, RulesetVersion};
@@ -38,6 +38,9 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         Command::PutCorpus { key, spec } | Command::Approvals(ApprovalCommand::PutCorpus { key, spec, .. }) => {
             match corpus(key) {
                 Some(before) => differences(corpus_settings(&before.spec), corpus_settings(spec)),
+                None if state.deleted_corpus(key, &spec.url).is_some() => {
+                    format!("{}; with its kept results", created(corpus_settings(spec)))
+                }
                 None => created(corpus_settings(spec)),
             }
         }
@@ -47,6 +50,14 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
                 None => "no change: there is no such corpus".to_owned(),
             }
         }
+        Command::Deletion { key, command } => match (command, corpus(key)) {
+            (DeletionCommand::Keep { keep_ms }, Some(corpus)) => {
+                format!("removed; results kept for {}s; files {}; url {}", keep_ms / 1_000, corpus.files, corpus.spec.url)
+            }
+            (DeletionCommand::Keep { .. }, None) => "no change: there is no such corpus".to_owned(),
+            (DeletionCommand::Expire, _) => "deleted the kept results, whose time had run out".to_owned(),
+            (DeletionCommand::Discard, _) => "deleted the kept results".to_owned(),
+        },
         Command::Approvals(ApprovalCommand::Approve { url, .. }) => format!("approved {url}"),
         Command::Approvals(ApprovalCommand::Revoke { url, .. }) => format!("revoked the approval of {url}"),
         Command::PutRuleset { key, digest, corpora, priority, engine, conventions, .. } => {

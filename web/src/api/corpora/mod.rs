@@ -116,7 +116,7 @@ async fn update(
         (status = 404, description = "There is no such corpus"),
     ))]
 async fn delete(scope: Scope, Path(CorpusPath { name }): Path<CorpusPath>) -> Result<Json<DeletedCorpus>, ApiError> {
-    let v1::DeleteCorpusResponse { deleted, suspended } = scope.cluster().delete_corpus(&name).await?;
+    let v1::DeleteCorpusResponse { deleted, suspended, .. } = scope.cluster().delete_corpus(&name).await?;
     if deleted { Ok(Json(DeletedCorpus { suspended })) } else { Err(client::Error::NoSuchCorpus(name).into()) }
 }
 

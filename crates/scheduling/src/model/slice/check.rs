@@ -5,8 +5,8 @@ use types::Tenant;
 
 use super::{Slice, SliceTotals, commands::Effect};
 use crate::{
-    CellCommand, Command, CompactionCommand, CompactionResult, Corpus, Event, MoveStep, Stamp, State, Work,
-    model::Model,
+    ApprovalCommand, CellCommand, Command, CompactionCommand, CompactionResult, Corpus, Event, MoveStep, Stamp, State,
+    Work, model::Model,
 };
 
 /// Checks one slice of the state against a reference model. Commands applied to the whole state are replayed on both
@@ -26,12 +26,29 @@ impl SliceCheck {
         (Self { slice, state, model }, differences)
     }
 
-    /// Returns whether a running check can replay `command`. If not, a new check must start after the command.
+    /// Returns whether a check that began at the state `start` can replay `command`. If not, a new check must start
+    /// after the command.
     ///
-    /// Only the activation of an imported tenant cannot be replayed. It adds all of the tenant's segments at once, so
-    /// the slices must be recomputed.
-    pub fn can_follow(command: &Command) -> bool {
-        !matches!(command, Command::Cell(CellCommand::Advance { step: MoveStep::Activate { .. }, .. }))
+    /// The activation of an imported tenant and the return of a deleted corpus add many segments at once, so the slices
+    /// must be recomputed. The model also lacks deleted corpora, so it cannot follow the commands that depend on them.
+    pub fn can_follow(start: &State, command: &Command) -> bool {
+        if let Command::PutCorpus { key, spec } | Command::Approvals(ApprovalCommand::PutCorpus { key, spec, .. }) =
+            command
+        {
+            return start.deleted_corpus(key, &spec.url).is_none();
+        }
+        if matches!(
+            command,
+            Command::Approvals(ApprovalCommand::Revoke { .. })
+                | Command::Cell(CellCommand::JoinSite { .. })
+                | Command::DeleteExpired { .. }
+        ) {
+            return start.deleted_corpora().next().is_none();
+        }
+        !matches!(
+            command,
+            Command::Deletion { .. } | Command::Cell(CellCommand::Advance { step: MoveStep::Activate { .. }, .. })
+        )
     }
 
     /// Returns whether `command` begins or commits a segment merge. Such a command can be replayed only on the whole

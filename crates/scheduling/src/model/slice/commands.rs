@@ -112,6 +112,7 @@ impl Slice {
             Command::Cell(_)
             | Command::PutCorpus { .. }
             | Command::DeleteCorpus { .. }
+            | Command::Deletion { .. }
             | Command::Approvals(_)
             | Command::PutRuleset { .. }
             | Command::PushChanges(_)

@@ -20,7 +20,7 @@ use crate::{
     tests::{
         harness::{
             Scenario, create_token, destination_key, disable_only, found, listed_archive, partly_scanned,
-            put_destination, ruleset_key, spec_with_header, unchanged,
+            put_destination, put_destination_since, ruleset_key, spec_with_header, unchanged,
         },
         history::{Kind, Leader},
     },
@@ -79,6 +79,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             restricted_cell(),
             cell_with_live_alerts(),
             cell_with_late_corpus(),
+            cell_with_late_destination(),
             cell_with_disabled_rules(),
             cell_with_held_rules(),
             cell_with_reports(),
@@ -107,6 +108,8 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             into_cell(Scenario::with_dataset_checks(2)),
             into_cell(Scenario::with_dataset_checks(3)),
             into_cell(Scenario::with_acknowledged_gaps()),
+            into_cell(Scenario::with_deleted_curated_corpus()),
+            into_cell(Scenario::with_deleted_corpus_and_deployed_query()),
             into_cell(Scenario::with_chains()),
             into_cell(Scenario::with_effects(1)),
             into_cell(Scenario::with_effects(2)),
@@ -378,6 +381,14 @@ fn cell_with_late_corpus() -> Scenario {
     scenario.state.invalidate_listings();
     scenario.accept(join("source"));
     scenario
+}
+
+/// Returns a cell whose destination awaits a finding from before it was added.
+fn cell_with_late_destination() -> Scenario {
+    let (mut scenario, ..) = Scenario::with_segments(1);
+    scenario.scan_next(&found(1, 1, &[]));
+    scenario.accept(put_destination_since("hook", types::Timestamp(1)));
+    into_cell(scenario)
 }
 
 /// Returns a cell whose ruleset has skipped different rules in different versions.

@@ -3,6 +3,7 @@
 pub(super) mod consistent_effects;
 mod identical_replicas;
 mod immutable_clones;
+pub(super) mod kept_results;
 
 use crate::invariants::Step;
 

@@ -10,6 +10,7 @@ mod budget;
 mod checks;
 mod compact;
 mod datasets;
+mod deletion;
 mod destinations;
 mod disabled_rules;
 mod effects;

@@ -64,6 +64,18 @@ impl Scenario {
         (scenario, corpus)
     }
 
+    /// Sets up a deleted corpus with an ended hunt, and with a finding of a query that was deployed after the deletion.
+    pub(in crate::tests) fn with_deleted_corpus_and_deployed_query() -> Self {
+        let (mut scenario, corpus) = Self::with_query("a");
+        scenario.scan_next(&found(1, 1, &[]));
+        let retired = scenario.push("retired", &["b"]);
+        scenario.set_state("retired", RulesetState::Retired);
+        scenario.accept(Command::RecordEnded { hunts: vec![(corpus, retired)] });
+        scenario.delete_and_keep();
+        scenario.accept(deploy("a", true));
+        scenario
+    }
+
     /// Sets up a quietly deployed query and another query. The two variants differ in every field.
     pub(in crate::tests) fn with_queries(variant: usize) -> Self {
         let rule = "a".repeat(variant);
@@ -283,4 +295,21 @@ fn query_goes_after_new_files_and_apart_from_sweeps_for_ten_minutes() {
     assert_eq!([next(&mut scenario), next(&mut scenario)], [(3, vec![sweep, query]), (0, vec![query])]);
     scenario.wait_ms(600_000);
     assert_eq!(next(&mut scenario), (1, vec![sweep, query]));
+}
+
+#[test]
+fn matches_in_a_deleted_corpus_alert_when_it_returns() {
+    let mut scenario = Scenario::with_deleted_corpus_and_deployed_query();
+    assert_eq!(scenario.entries(), []);
+    scenario.put_corpus("files");
+    assert_eq!(scenario.entries().len(), 1);
+}
+
+#[test]
+fn deleting_a_query_deletes_its_results_in_a_deleted_corpus() {
+    let (mut scenario, _) = Scenario::with_query("a");
+    scenario.scan_next(&found(1, 1, &[]));
+    scenario.delete_and_keep();
+    scenario.accept(change("rules", QueryChange::Delete));
+    assert_eq!(scenario.state.deleted_corpora().next().unwrap().hunts().count(), 0);
 }

@@ -43,10 +43,10 @@ pub fn run(bundle: &Bundle) -> ExitCode {
     if let Some(args) = yara::detect_invocation() {
         return yara::run(&args).map_or_else(|error| report::print_error(&error), |()| ExitCode::SUCCESS);
     }
-    let (argv, tunnel) = match plugin::detect() {
-        Some(Ok(invocation)) => (invocation.args, invocation.tunnel),
+    let (argv, tunnel, health) = match plugin::detect() {
+        Some(Ok(invocation)) => (invocation.args, invocation.tunnel, invocation.health),
         Some(Err(error)) => return report::print_error(&error),
-        None => (std::env::args_os().collect(), None),
+        None => (std::env::args_os().collect(), None, None),
     };
     // Without a command, print first steps instead of a usage error.
     let parsed = (argv.len() > 1).then(|| command_line::try_get_matches(bundle.command_line, &argv));
@@ -69,7 +69,15 @@ pub fn run(bundle: &Bundle) -> ExitCode {
     };
     match runtime.block_on(dispatch(&matches, tunnel, bundle)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => report::print_error(&error),
+        Err(error) => {
+            let code = report::print_error(&error);
+            if let Some(health) = health
+                && report::may_be_outage(&error)
+            {
+                health.print_problems();
+            }
+            code
+        }
     }
 }
 

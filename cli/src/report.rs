@@ -106,6 +106,11 @@ pub fn print_error(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(if usage { exit::USAGE } else { exit::FAILURE })
 }
 
+/// Returns whether a fault of the cluster may have caused the error, as opposed to the user's input or a signal.
+pub fn may_be_outage(error: &anyhow::Error) -> bool {
+    !(error.is::<StdoutClosed>() || error.is::<Interrupted>() || error.is::<UsageError>())
+}
+
 /// Formats an error with its causes and a hint.
 pub fn format_error(error: &anyhow::Error) -> String {
     let mut lines: Vec<String> = Vec::new();

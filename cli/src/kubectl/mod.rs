@@ -1,6 +1,7 @@
 //! Access to clusters on Kubernetes through kubectl, with the user's own credentials.
 
 pub mod args;
+pub mod health;
 pub mod login;
 pub mod plugin;
 mod port_forward;

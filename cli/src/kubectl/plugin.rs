@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::{
     Kubectl,
+    health::Health,
     login::{self, ClientCertificate},
     port_forward::PortForwards,
     target::{Site, Target},
@@ -30,6 +31,8 @@ pub struct Invocation {
     pub args: Vec<OsString>,
     /// The tunnel to the members, or `None` if the command needs no cluster.
     pub tunnel: Option<Arc<dyn Tunnel>>,
+    /// The resource whose status may explain a failure, or `None` if the command needs no cluster.
+    pub health: Option<Health>,
 }
 
 /// Prepares a plugin invocation. Returns `None` if the program was not started as `kubectl-dragnet`.
@@ -116,19 +119,21 @@ fn prepare(args: &[OsString]) -> Result<Invocation> {
         args.extend(kubectl);
         args.extend(orchestrator.map(|name| format!("--orchestrator={name}").into()));
         args.extend(site.map(|name| format!("--site={name}").into()));
-        return Ok(Invocation { args, tunnel: None });
+        return Ok(Invocation { args, tunnel: None, health: None });
     }
     if !needs_cluster(&rest) {
         args.extend(rest);
-        return Ok(Invocation { args, tunnel: None });
+        return Ok(Invocation { args, tunnel: None, health: None });
     }
     let kubectl = Kubectl { options: kubectl };
     let target = Target::find(&kubectl, orchestrator.as_deref(), site.as_deref())?;
     let has_flag = |name: &str| rest.iter().any(|argument| argument.to_string_lossy().split('=').next() == Some(name));
+    let health = Health::new(kubectl.clone(), &target);
     let route = match &target {
-        Target::Orchestrator(resource) => route_to_members(&kubectl, resource)?,
-        Target::Site(site) => route_to_routers(&kubectl, site)?,
+        Target::Orchestrator(resource) => route_to_members(&kubectl, resource),
+        Target::Site(site) => route_to_routers(&kubectl, site),
     };
+    let route = route.inspect_err(|_| health.print_problems())?;
     if !has_flag("--identity")
         && std::env::var_os("DRAGNET_IDENTITY").is_none()
         && let Some(certificate) = certificate(&kubectl, &target, route.transitional_pod.as_deref())?
@@ -144,7 +149,7 @@ fn prepare(args: &[OsString]) -> Result<Invocation> {
         args.push(format!("--cluster={}", route.addresses.join(",")).into());
     }
     args.extend(rest);
-    Ok(Invocation { args, tunnel: Some(Arc::new(route.forwards)) })
+    Ok(Invocation { args, tunnel: Some(Arc::new(route.forwards)), health: Some(health) })
 }
 
 /// The port forwards and addresses that reach an Orchestrator or Site. The first forward is already running.
@@ -300,7 +305,7 @@ mod tests {
             ("--json -n team login", "--json login -n team"),
             ("--site shared/main --tenant red ui --context far", "--tenant red ui --context far --site=shared/main"),
         ] {
-            let Invocation { args, tunnel } =
+            let Invocation { args, tunnel, .. } =
                 prepare(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).unwrap();
             assert_eq!(args[1..], expected.split(' ').map(OsString::from).collect::<Vec<_>>());
             assert!(tunnel.is_none() && command(&args[1..]).is_some(), "{line}");

@@ -9,7 +9,12 @@ use tokio::time::{Instant, sleep};
 use types::{Name, Tenant};
 use url::{Host, Url};
 
-use super::{Kubectl, port_forward::Forward, target::Target};
+use super::{
+    Kubectl,
+    health::{self, Health},
+    port_forward::Forward,
+    target::Target,
+};
 use crate::{
     render::{elapsed, one_line},
     report::notify,
@@ -30,6 +35,7 @@ pub struct WebServer {
     owner: String,
     /// The owner's conditions that must be true before a user can log in.
     conditions: &'static [&'static str],
+    health: Health,
     /// The name of the Service and the Deployment.
     name: String,
     /// The user's namespace.
@@ -50,6 +56,7 @@ impl WebServer {
                 (site.namespace.as_str(), site.tenant.as_str(), owner, name, &["WebReady"][..])
             }
         };
+        let health = Health::new(kubectl.clone(), target);
         // kubectl uses the last `--namespace` option, so this overrides one that the user passed.
         kubectl.options.push(format!("--namespace={namespace}").into());
         Self {
@@ -57,6 +64,7 @@ impl WebServer {
             namespace: namespace.to_owned(),
             owner,
             conditions,
+            health,
             name,
             user_namespace: user_namespace.to_owned(),
         }
@@ -77,7 +85,10 @@ impl WebServer {
                      -p {patch}"
                 );
             }
-            let Some(reason) = reason_to_wait(&resource, self.conditions) else { return Ok(is_public(web)) };
+            let Some(reason) = reason_to_wait(&resource, self.conditions) else {
+                self.health.print_problems();
+                return Ok(is_public(web));
+            };
             if started.elapsed() >= timeout {
                 let hint = format!("see `kubectl describe {owner} -n {namespace}`");
                 bail!("{owner} was not ready within {}: {reason}; {hint}", elapsed(timeout));
@@ -171,20 +182,15 @@ impl WebForward<'_> {
 /// Describes the first of the `required` conditions that is not true, or returns `None` if all are.
 fn reason_to_wait(resource: &Value, required: &[&str]) -> Option<String> {
     required.iter().find_map(|name| {
-        let mut conditions = resource["status"]["conditions"].as_array().into_iter().flatten();
-        match conditions.find(|condition| condition["type"] == *name) {
-            Some(condition) if condition["status"] == "True" => None,
-            // Logging in needs no object storage, and the UI shows what is wrong with it.
-            Some(condition)
-                if condition["reason"] == "StorageRefused" || condition["reason"] == "StorageUnreachable" =>
-            {
-                None
-            }
-            Some(condition) => {
-                Some(format!("not {name}: {}", one_line(condition["message"].as_str().unwrap_or_default())))
-            }
-            None => Some(format!("the operator has not reported {name} yet")),
+        let Some(condition) = health::condition(resource, name) else {
+            return Some(format!("the operator has not reported {name} yet"));
+        };
+        // Logging in needs a leader but no object storage. A new cluster gets a leader only once its storage works.
+        let blames_storage = condition["reason"] == "StorageRefused" || condition["reason"] == "StorageUnreachable";
+        if condition["status"] == "True" || (blames_storage && health::has_quorum(resource)) {
+            return None;
         }
+        Some(format!("not {name}: {}", health::message(condition)))
     })
 }
 
@@ -225,8 +231,6 @@ mod tests {
             { "type": "Ready", "status": "True", "message": "" },
         ] } });
         assert_eq!(reason_to_wait(&resource, &["Ready"]), None);
-        let refused = json!([{ "type": "Ready", "status": "False", "reason": "StorageRefused" }]);
-        assert_eq!(reason_to_wait(&json!({ "status": { "conditions": refused } }), &["Ready"]), None);
         assert_eq!(reason_to_wait(&resource, &["Ready", "WebReady"]).unwrap(), r"not WebReady: no\npods");
         assert_eq!(reason_to_wait(&json!({}), &["Ready"]).unwrap(), "the operator has not reported Ready yet");
     }

@@ -3,6 +3,7 @@
 
 use std::{
     fs,
+    net::TcpListener,
     os::unix::fs::{PermissionsExt as _, symlink},
     path::{Path, PathBuf},
     process::{Command, Output},
@@ -94,11 +95,12 @@ cd "$HOME" || exit
 echo "$*" >> calls
 case "$*" in
 *"get sites.dragnet.dev --output"*) echo '{"items": []}' ;;
-*"get orchestrators.dragnet.dev --output"*) echo '{"items": [{"metadata": {"name": "main", "namespace": "team"}}]}' ;;
+*"get orchestrators.dragnet.dev --output"*)
+    echo '{"items": [{"metadata": {"name": "main", "namespace": "team"}, "status": '"$(cat status 2>/dev/null || echo {})"'}]}' ;;
 *" get "*) cat resource ;;
-*" port-forward "*)
+*"port-forward "*)
     touch forwarding
-    echo 'Forwarding from 127.0.0.1:40123 -> 7680'
+    echo "Forwarding from 127.0.0.1:${FORWARDED_PORT:-40123} -> 7680"
     while [ -e forwarding ]; do sleep 0.1; done ;;
 *" exec "*)
     if [ -e forbidden ]; then echo 'Error from server (Forbidden): pods "web" is forbidden' >&2; exit 1; fi
@@ -107,6 +109,7 @@ case "$*" in
 esac
 "#;
 const FAKE_BROWSER: &str = "#!/bin/sh\necho \"$*\" > \"$HOME/opened\"\n";
+const STORAGE_FAILURE: &str = "NoSuchBucket; create the bucket, or correct spec.storage.url";
 const LINK: &str = "http://127.0.0.1:40123/login#secret";
 
 /// A home directory with the plugin, `FAKE_KUBECTL` and `FAKE_BROWSER`.
@@ -137,7 +140,23 @@ impl Desktop {
             { "type": "Ready", "status": "True" },
             { "type": "WebReady", "status": web_ready, "message": "0 ready" },
         ]);
-        let resource = json!({ "spec": { "web": web }, "status": { "conditions": conditions } });
+        self.set_conditions(web, &conditions);
+    }
+
+    /// Replaces the resource with one that cannot use its storage. It can stand for a Site and for its cell.
+    fn set_storage_failure(&self, reason: &str, quorum: &str) {
+        let conditions = json!([
+            { "type": "Ready", "status": "False", "reason": reason, "message": STORAGE_FAILURE },
+            { "type": "StorageHealthy", "status": "False", "reason": reason, "message": STORAGE_FAILURE },
+            { "type": "QuorumHealthy", "status": quorum },
+            { "type": "WebReady", "status": "True" },
+        ]);
+        self.set_conditions(&json!({ "ingress": { "host": "localhost" } }), &conditions);
+    }
+
+    fn set_conditions(&self, web: &Value, conditions: &Value) {
+        let spec = json!({ "web": web, "cells": [{ "name": "cell" }] });
+        let resource = json!({ "spec": spec, "status": { "conditions": conditions } });
         fs::write(self.path("next"), resource.to_string()).unwrap();
         fs::rename(self.path("next"), self.path("resource")).unwrap();
     }
@@ -224,5 +243,42 @@ fn ui_explains_why_it_cannot_log_in() {
         let output = desktop.plugin("ui --timeout 1ms").output().unwrap();
         assert!(output.status.code() == Some(1) && stderr(&output).contains(expected), "{output:?}");
         assert_eq!(stdout(&output), "");
+    }
+}
+
+#[test]
+fn ui_reports_unusable_storage_and_logs_in_only_with_a_leader() {
+    let desktop = Desktop::new();
+    for reason in ["StorageUnreachable", "StorageRefused"] {
+        desktop.set_storage_failure(reason, "Unknown");
+        let output = desktop.plugin("ui --timeout 1ms").output().unwrap();
+        assert!(output.status.code() == Some(1) && stderr(&output).contains(STORAGE_FAILURE), "{output:?}");
+        assert_eq!(stdout(&output), "");
+    }
+    desktop.set_storage_failure("StorageRefused", "True");
+    for (line, orchestrator) in [("ui --no-browser", "main"), ("-n red ui --no-browser --site shared/main", "cell")] {
+        let output = desktop.plugin(line).output().unwrap();
+        let warning = format!("orchestrators.dragnet.dev/{orchestrator} cannot use its storage: {STORAGE_FAILURE}");
+        assert!(output.status.success() && stderr(&output).contains(&warning), "{output:?}");
+        assert_eq!(stdout(&output), format!("{LINK}\n"));
+    }
+}
+
+#[test]
+fn command_that_reaches_no_leader_reports_the_cause() {
+    let desktop = Desktop::new();
+    desktop.set_storage_failure("StorageUnreachable", "Unknown");
+    // A member that never responds.
+    let member = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = member.local_addr().unwrap().port().to_string();
+    let warning = format!("warning: orchestrators.dragnet.dev/main cannot use its storage: {STORAGE_FAILURE}\n");
+    for (status, error) in [
+        (json!({}), "has no members yet"),
+        (json!({ "members": [{ "name": "main-orchestrator-0" }] }), "no leader answered"),
+    ] {
+        fs::write(desktop.path("status"), status.to_string()).unwrap();
+        let output = desktop.plugin("corpus list").env("FORWARDED_PORT", &port).output().unwrap();
+        let printed = stderr(&output);
+        assert!(output.status.code() == Some(1) && printed.contains(error) && printed.contains(&warning), "{printed}");
     }
 }

@@ -23,6 +23,7 @@ use crate::{ObjectCredentials, PodOverrides, Proxy, Resources, Span, StorageLoca
     status = "OrchestratorStatus",
     derive = "PartialEq",
     doc = "A Raft cluster of 1, 3 or 5 orchestrators, each with its own volume.",
+    scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicas", label_selector_path = ".status.selector"),
     cel,
     validation = Rule::new("self.spec.storage.url == oldSelf.spec.storage.url || !has(oldSelf.status) || (has(oldSelf.status.storageUnused) && oldSelf.status.storageUnused) || !((has(oldSelf.status.founded) && oldSelf.status.founded) || has(oldSelf.status.recovery))").message("spec.storage.url cannot change once the cluster has used it: the cluster would lose access to its stored data"),
     validation = Rule::new(schemas::KEEPS_STORAGE_CLASS).message(schemas::STORAGE_CLASS_IS_FIXED),
@@ -284,6 +285,12 @@ pub struct OrchestratorStatus {
     /// Number of voting members.
     #[serde(default)]
     pub voters: i32,
+    /// Number of pods.
+    #[serde(default)]
+    pub replicas: i32,
+    /// Label selector of the pods, for the scale subresource.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
     /// Number of ready pods.
     #[serde(default)]
     pub ready_replicas: i32,

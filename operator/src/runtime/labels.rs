@@ -60,6 +60,19 @@ impl Component {
         }
     }
 
+    /// Returns the names of the containers and init containers that the operator puts in this component's pods.
+    pub fn containers(self) -> &'static [&'static str] {
+        match self {
+            Self::Orchestrator => &["orchestrator"],
+            Self::ScanWorker => &["scan-worker"],
+            Self::KvServer => &["kv-server"],
+            Self::DatasetBuild => &["build", "fetch"],
+            Self::Router => &["router"],
+            Self::SiteController => &["controller"],
+            Self::Web | Self::SiteWeb => &["web"],
+        }
+    }
+
     fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|component| component.as_str() == name)
     }
@@ -89,8 +102,12 @@ pub fn selector_text(component: Component, instance: &str) -> String {
 
 /// Returns the kind and name of the resource that owns an object with these labels.
 pub fn owner(labels: &BTreeMap<String, String>) -> Option<(Kind, &str)> {
-    let component = Component::from_name(labels.get(COMPONENT)?)?;
-    Some((component.kind(), labels.get(INSTANCE)?))
+    Some((component(labels)?.kind(), labels.get(INSTANCE)?))
+}
+
+/// Returns the component of an object with these labels.
+pub fn component(labels: &BTreeMap<String, String>) -> Option<Component> {
+    Component::from_name(labels.get(COMPONENT)?)
 }
 
 #[cfg(test)]

@@ -150,6 +150,8 @@ pub(crate) fn install_crds(kubectl: &Kubectl) {
         kubectl.apply(&std::fs::read_to_string(file).unwrap()).unwrap();
     }
     kubectl.run(&["wait", "--for=condition=Established", "--timeout=60s", "crd", "--all"]).unwrap();
+    // Refresh kubectl's discovery cache, which may describe an earlier server on this port.
+    kubectl.run(&["api-resources"]).unwrap();
 }
 
 pub(crate) fn crd_files() -> Vec<PathBuf> {

@@ -24,6 +24,7 @@ pub use status::{BadVersion, Baseline, BatchDatasetStatus, BuildStatus, Phase, R
     status = "BatchDatasetStatus",
     derive = "PartialEq",
     doc = "A dataset: immutable versions of key-value data in object storage, served over the Redis protocol.",
+    scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicasPerShard", label_selector_path = ".status.selector"),
     cel,
     validation = Rule::new("!has(oldSelf.status) || !(has(oldSelf.status.servingVersion) || (has(oldSelf.status.build) && has(oldSelf.status.build.version))) || self.spec.versions.url == oldSelf.spec.versions.url").message("spec.versions.url cannot change once a version is built or served: create another BatchDataset for a different location"),
     validation = Rule::new("!has(oldSelf.status) || !(has(oldSelf.status.servingVersion) || (has(oldSelf.status.build) && has(oldSelf.status.build.version))) || !has(self.spec.shards) || self.spec.shards == oldSelf.spec.shards").message("spec.shards cannot change once a version is built or served: it has this number of shards; create another BatchDataset"),
@@ -112,6 +113,9 @@ pub struct BatchDatasetSpec {
 }
 
 impl BatchDatasetSpec {
+    /// The largest valid value of `replicas`.
+    pub const MAX_REPLICAS: i32 = 16;
+
     /// The value of `version` that selects the newest good version.
     pub const LATEST: &str = "latest";
 
@@ -256,6 +260,14 @@ mod tests {
         let spec = &dataset.spec;
         assert_eq!((spec.shards, spec.replicas, spec.keep, spec.pin()), (1, 2, 2, None));
         assert_eq!((spec.rollout.canary_percent, spec.rollout.wait.0.as_str()), (25, "1m"));
+    }
+
+    #[test]
+    fn schema_allows_at_most_max_replicas() {
+        let mut dataset = dataset();
+        dataset.spec.replicas = BatchDatasetSpec::MAX_REPLICAS;
+        dataset.validate_cel().unwrap();
+        assert!(rejection(|spec| spec.replicas = BatchDatasetSpec::MAX_REPLICAS + 1).contains("replicas must be"));
     }
 
     #[test]

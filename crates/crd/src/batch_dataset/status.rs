@@ -15,6 +15,9 @@ pub struct BatchDatasetStatus {
     /// Generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
+    /// Digest of that spec without `replicas`. Scaling does not retry a failed rollout, but other changes may.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spec_digest: Option<String>,
     /// Version that all servers should serve. During a rollout, this is the old version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serving_version: Option<String>,
@@ -57,6 +60,13 @@ pub struct BatchDatasetStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1024))]
     pub replicas: Vec<ServerStatus>,
+    /// Number of pods of the first shard.
+    #[serde(default)]
+    pub replicas_per_shard: i32,
+    /// Label selector of the first shard's pods, for autoscalers. It omits the other shards because `spec.replicas`
+    /// counts the pods of one shard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
     /// Incremented whenever the assignment of hash slots to servers changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topology_epoch: Option<i64>,
@@ -220,6 +230,10 @@ pub struct BuildStatus {
     /// Number of completed shards.
     #[serde(default)]
     pub shards_done: i32,
+    /// Completed shards, if the pods have injected sidecars. The Job cannot count those.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub built_shards: Vec<i32>,
     /// Human-readable progress: `3/4`, `finishing`, `done`, `unchanged` or `failed`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub progress: String,

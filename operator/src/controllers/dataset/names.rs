@@ -17,6 +17,10 @@ pub(crate) const TOPOLOGY_FILE: &str = "topology.json";
 pub(crate) const DESIRED_FILE: &str = "desired.json";
 /// Name of the file that holds the admin token. The legacy Secret stores the token under the same name.
 pub(crate) const TOKEN_FILE: &str = "token";
+/// Name of the container that builds a shard or publishes the version.
+pub(crate) const BUILD_CONTAINER: &str = "build";
+/// Name of the init container that copies the source.
+pub(crate) const FETCH_CONTAINER: &str = "fetch";
 /// Annotation of a Job with the [`build_settings`] from which it was created.
 pub(crate) const BUILD_SETTINGS: &str = "dragnet.dev/build-settings";
 

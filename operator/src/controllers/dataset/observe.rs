@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt as _;
 
 use super::{admin::AdminClient, names, objects, observed::Server};
-use crate::runtime::pods;
+use crate::runtime::{pods, sidecars::own_containers};
 
 /// Collects the state of every expected server.
 pub(crate) async fn observe_servers(
@@ -53,17 +53,13 @@ pub(crate) fn is_terminating(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_some() || has_ended || is_disrupted
 }
 
-fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten())
-}
-
 fn restarts(pod: &Pod) -> i32 {
-    containers(pod).map(|container| container.restart_count).sum()
+    own_containers(pod).map(|container| container.restart_count).sum()
 }
 
 /// Counts the pod's containers whose last restart was probably caused by a node reboot. Kubernetes reports the
 /// termination reason `Unknown` for such a restart.
 fn node_reboots(pod: &Pod) -> i32 {
     let last = |container: &ContainerStatus| container.last_state.as_ref()?.terminated.as_ref()?.reason.clone();
-    containers(pod).map(|container| i32::from(last(container).as_deref() == Some("Unknown"))).sum()
+    own_containers(pod).map(|container| i32::from(last(container).as_deref() == Some("Unknown"))).sum()
 }

@@ -7,6 +7,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 
+use crate::runtime::sidecars::own_containers;
+
 /// Time for which a container that ran out of memory is reported.
 const KILL_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 const MIB: u128 = 1 << 20;
@@ -46,8 +48,7 @@ pub(crate) fn shortage(spec: &ScanWorkerSpec, pods: &[Arc<Pod>], now: Timestamp)
 }
 
 fn was_killed(pod: &Pod, now: Timestamp) -> bool {
-    let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    let states = containers.flat_map(|container| container.state.iter().chain(&container.last_state));
+    let states = own_containers(pod).flat_map(|container| container.state.iter().chain(&container.last_state));
     states.filter_map(|state| state.terminated.as_ref()).any(|ended| {
         ended.reason.as_deref() == Some("OOMKilled")
             && ended.finished_at.as_ref().is_some_and(|time| now.duration_since(time.0) < KILL_WINDOW)

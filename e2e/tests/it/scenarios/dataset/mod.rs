@@ -1,6 +1,7 @@
 //! Tests dataset builds, version changes, and the automatic rollback of a bad version.
 
 mod dark_reads;
+pub(super) mod sidecars;
 
 use std::fs;
 

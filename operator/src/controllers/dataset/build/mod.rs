@@ -7,20 +7,19 @@
 mod cron_field;
 mod outdated;
 mod schedule;
+mod sidecars;
 mod sync;
 mod trigger;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use crd::BuildStatus;
-use k8s_openapi::api::{
-    batch::v1::Job,
-    core::v1::{ContainerStatus, Pod},
-};
+use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::ResourceExt as _;
 use serde::Deserialize;
 
 use super::names;
+use crate::runtime::sidecars::own_containers;
 
 pub(crate) use schedule::{Schedule, ScheduleError};
 pub(crate) use sync::sync_build;
@@ -70,15 +69,21 @@ pub(crate) fn plan(observed: &Observed<'_>) -> (BuildStatus, Option<NextJob>) {
         // A finished build keeps its result after its Jobs are deleted.
         return (observed.before.clone(), None);
     }
-    let status = BuildStatus { shards_done: 0, progress: format!("0/{}", observed.shards), ..observed.before.clone() };
+    let built_shards = sidecars::built_shards(observed);
+    let built = i32::try_from(built_shards.len()).unwrap_or(i32::MAX);
+    let progress = format!("0/{}", observed.shards);
+    let status = BuildStatus { shards_done: 0, built_shards, progress, ..observed.before.clone() };
+    if built >= observed.shards {
+        return after_shards(observed, BuildStatus { shards_done: built, ..status });
+    }
     let Some(build) = observed.build else {
         // The build Job may be gone while the finish Job runs. Its output remains in storage.
         return match observed.finish {
             Some(finish) => (finishing(observed, finish, status), None),
-            None => (status, Some(NextJob::Build)),
+            None => (BuildStatus { built_shards: Vec::new(), ..status }, Some(NextJob::Build)),
         };
     };
-    let done = build.status.as_ref().and_then(|status| status.succeeded).unwrap_or(0);
+    let done = build.status.as_ref().and_then(|status| status.succeeded).unwrap_or(0).max(built);
     let status = BuildStatus { shards_done: done, progress: format!("{done}/{}", observed.shards), ..status };
     if job_result(build).is_none()
         && let Some(cause) = disk_eviction_error(observed, build)
@@ -88,18 +93,25 @@ pub(crate) fn plan(observed: &Observed<'_>) -> (BuildStatus, Option<NextJob>) {
             None,
         );
     }
-    match (job_result(build), observed.finish) {
-        (Some(JobResult::Failed(cause)), _) => (failed(observed, build, status, cause), None),
-        (None, _) => (status, None),
-        (Some(JobResult::Complete), None) => {
-            (BuildStatus { progress: FINISHING.to_owned(), ..status }, Some(NextJob::Finish))
-        }
-        (Some(JobResult::Complete), Some(finish)) => (finishing(observed, finish, status), None),
+    match job_result(build) {
+        Some(JobResult::Failed(cause)) => (failed(observed, build, status, cause), None),
+        Some(JobResult::Complete) => after_shards(observed, status),
+        None => (status, None),
+    }
+}
+
+/// Plans a build whose shards are all built.
+fn after_shards(observed: &Observed<'_>, status: BuildStatus) -> (BuildStatus, Option<NextJob>) {
+    match observed.finish {
+        Some(finish) => (finishing(observed, finish, status), None),
+        None => (BuildStatus { progress: FINISHING.to_owned(), ..status }, Some(NextJob::Finish)),
     }
 }
 
 fn finishing(observed: &Observed<'_>, finish: &Job, status: BuildStatus) -> BuildStatus {
-    match job_result(finish) {
+    let has_succeeded = sidecars::has_succeeded(finish, observed.pods);
+    let result = if has_succeeded { Some(JobResult::Complete) } else { job_result(finish) };
+    match result {
         None => BuildStatus { progress: FINISHING.to_owned(), ..status },
         Some(JobResult::Failed(cause)) => failed(observed, finish, status, cause),
         Some(JobResult::Complete) => {
@@ -124,7 +136,10 @@ fn failed(observed: &Observed<'_>, job: &Job, status: BuildStatus, cause: String
     let messages = termination_messages(observed.pods, job);
     let output =
         messages.into_iter().find(|(exit, text)| *exit != 0 && !text.is_empty()).map(|(_, text)| last_lines(&text));
-    let error = output.map_or(cause.clone(), |output| format!("{output} ({cause})"));
+    let mut error = output.map_or(cause.clone(), |output| format!("{output} ({cause})"));
+    if let Some(hint) = sidecars::fetch_hint(job, observed.pods) {
+        error = format!("{error}. {hint}");
+    }
     BuildStatus { phase: FAILED.to_owned(), progress: "failed".to_owned(), error: Some(error), ..status }
 }
 
@@ -191,17 +206,11 @@ fn pods_of<'a>(job: &Job, pods: &'a [Arc<Pod>]) -> Vec<&'a Pod> {
     pods.iter().map(Arc::as_ref).filter(is_own).collect()
 }
 
-fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    pod.status
-        .iter()
-        .flat_map(|status| status.container_statuses.iter().chain(&status.init_container_statuses).flatten())
-}
-
-/// Returns the exit codes and termination messages of a Job's containers.
+/// Returns the exit codes and termination messages of a Job's own containers.
 fn termination_messages(pods: &[Arc<Pod>], job: &Job) -> Vec<(i32, String)> {
     pods_of(job, pods)
         .into_iter()
-        .flat_map(containers)
+        .flat_map(own_containers)
         .filter_map(|container| container.state.as_ref()?.terminated.as_ref())
         .map(|ended| (ended.exit_code, ended.message.clone().unwrap_or_default()))
         .collect()

@@ -6,8 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::ResourceExt as _;
 
-use super::{containers, is_running, pods_of};
-use crate::controllers::dataset::names::BUILD_SETTINGS;
+use super::{is_running, pods_of};
+use crate::{controllers::dataset::names::BUILD_SETTINGS, runtime::sidecars::own_containers};
 
 /// Longest expected pause between two containers of a Job that makes progress.
 const MAX_PAUSE: SignedDuration = SignedDuration::from_secs(15);
@@ -27,7 +27,8 @@ pub(super) fn settings_of<'a>(job: Option<&'a Job>, recorded: &'a str, wanted: &
 
 /// Returns whether the Job is unfinished and does no work, as when a quota blocks its pods.
 pub(super) fn is_blocked(job: &Job, pods: &[Arc<Pod>], now: Timestamp) -> bool {
-    let mut states = pods_of(job, pods).into_iter().flat_map(containers).filter_map(|it| it.state.as_ref());
+    let mut states =
+        pods_of(job, pods).into_iter().flat_map(own_containers).filter_map(|container| container.state.as_ref());
     let is_working = states.any(|state| {
         let ended = state.terminated.as_ref().and_then(|ended| ended.finished_at.as_ref());
         state.running.is_some() || ended.is_some_and(|time| now.duration_since(time.0) < MAX_PAUSE)

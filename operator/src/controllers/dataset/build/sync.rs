@@ -1,17 +1,20 @@
 //! Creates and deletes the Jobs of a dataset's builds.
 
+use std::sync::Arc;
+
 use crd::{BatchDataset, BatchDatasetStatus, BuildStatus};
 use jiff::Timestamp;
-use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::{
     ResourceExt as _,
     api::{DeleteParams, Preconditions},
 };
 
 use super::{
-    FAILED, NextJob, Observed, RUNNING, SUCCEEDED, is_running,
+    NextJob, Observed, RUNNING, SUCCEEDED, is_running,
     outdated::{is_blocked, settings_of},
     plan,
+    sidecars::{Stop, pods_to_stop},
     trigger::current_build,
 };
 use crate::{
@@ -20,6 +23,7 @@ use crate::{
         Context, Error,
         apply::{apply, delete_if},
         labels::{Component, selector},
+        sidecars::fail_pod,
     },
 };
 
@@ -81,11 +85,16 @@ pub(crate) async fn sync_build(
         let note = format!("deleted Job {name}, which was not running, to recreate it with the current settings");
         ctx.event(dataset, "BuildJobReplaced", note).await;
     }
-    // Delete the Job of a failed build, which would otherwise run until its deadline. The failure is already recorded.
-    if current.phase == FAILED
-        && let Some(job) = job.as_deref().filter(|job| is_running(job))
-    {
-        delete_job(ctx, job).await?;
+    // A Job whose result is recorded would otherwise run until its deadline, after a failure or because of a sidecar.
+    let has_ended = current.phase != RUNNING;
+    let has_all_shards = current.shards_done >= dataset.spec.shards && finish.is_some();
+    for (job, is_recorded) in [(&job, has_ended || has_all_shards), (&finish, has_ended)] {
+        let Some(job) = job.as_deref().filter(|job| is_running(job)) else { continue };
+        if is_recorded {
+            delete_job(ctx, job).await?;
+        } else {
+            stop_idle_pods(ctx, job, &pods, &current.built_shards).await?;
+        }
     }
     if current.phase != SUCCEEDED && status.phase == SUCCEEDED {
         let version = status.version.as_deref().unwrap_or("unknown");
@@ -99,6 +108,20 @@ pub(crate) async fn sync_build(
         ctx.event(dataset, reason, note).await;
     }
     Ok(Some(status))
+}
+
+/// Stops the pods of `job` that only a sidecar keeps running.
+async fn stop_idle_pods(ctx: &Context, job: &Job, pods: &[Arc<Pod>], built_shards: &[i32]) -> Result<(), Error> {
+    for (pod, stop) in pods_to_stop(job, pods, built_shards) {
+        match stop {
+            Stop::Fail => fail_pod(ctx, pod).await?,
+            Stop::Delete => {
+                let preconditions = Some(Preconditions { uid: pod.uid(), resource_version: None });
+                delete_if(ctx, pod, DeleteParams { preconditions, ..DeleteParams::default() }).await?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Deletes a Job and its pods, which the API would orphan by default. Returns `false` if the Job is already gone.

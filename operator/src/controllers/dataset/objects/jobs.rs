@@ -177,7 +177,7 @@ fn builder(
     source: &DatasetSource,
     status: &BuildStatus,
 ) -> (Container, Vec<Volume>) {
-    let mut container = pods::container(settings, dataset.spec.image.as_ref(), "build", &["/dragnet"]);
+    let mut container = pods::container(settings, dataset.spec.image.as_ref(), names::BUILD_CONTAINER, &["/dragnet"]);
     container.resources = Some(requirements(&dataset.spec.build.clone().unwrap_or_default()));
     let mut volumes =
         Vec::from_iter(storage::configure(&mut container, &dataset.spec.versions.credentials(), "storage", ""));
@@ -210,7 +210,7 @@ fn fetcher(
     source: &DatasetSource,
     build: &Build,
 ) -> (Container, Option<Volume>) {
-    let mut fetch = pods::container(settings, dataset.spec.image.as_ref(), "fetch", &["/dragnet"]);
+    let mut fetch = pods::container(settings, dataset.spec.image.as_ref(), names::FETCH_CONTAINER, &["/dragnet"]);
     fetch.args = Some(["dataset", "fetch", &source.storage.url, "--to=/scratch/source"].map(str::to_owned).into());
     fetch.resources = Some(requirements(build));
     let volume = storage::configure(&mut fetch, &source.storage.credentials(), "source-storage", "");
@@ -286,7 +286,7 @@ fn job_spec(
                 },
                 PodFailurePolicyRule {
                     on_exit_codes: Some(PodFailurePolicyOnExitCodesRequirement {
-                        container_name: Some("build".to_owned()),
+                        container_name: Some(names::BUILD_CONTAINER.to_owned()),
                         operator: "In".to_owned(),
                         values: vec![EXIT_USAGE],
                     }),

@@ -147,9 +147,10 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_VERIFY_OBJECTS_PER_S")]
     verify_objects_per_s: Option<u32>,
 
-    /// Objects per second whose tags each idle s3-tags destination reads, to restore lost ones. 0 turns this off
-    #[arg(long, env = "DRAGNET_VERIFY_TAGS_PER_S", value_name = "N", default_value_t = 2)]
-    verify_tags_per_s: u32,
+    /// Objects per second whose tags each idle s3-tags destination reads continuously, to restore lost ones. 0 turns
+    /// all checks off [default: each object once, and then 64 an hour]
+    #[arg(long, env = "DRAGNET_VERIFY_TAGS_PER_S", value_name = "N")]
+    verify_tags_per_s: Option<u32>,
 
     /// Seconds between the leader's heartbeats in the object storage, from 1 to 30. The operator restores a cluster
     /// automatically only after it has missed 8 of them
@@ -268,8 +269,8 @@ pub(crate) struct Config {
     pub(crate) ruleset_wait: Duration,
     /// Objects per second that the leader verifies in the background. `None` adapts the rate to the storage's size.
     pub(crate) verify_objects_per_s: Option<u32>,
-    /// Objects per second whose tags each destination verifies in the background, or 0.
-    pub(crate) verify_tags_per_s: u32,
+    /// Objects per second whose tags each destination verifies continuously, or 0. `None` verifies each tag once.
+    pub(crate) verify_tags_per_s: Option<u32>,
     /// Time between the leader's heartbeats in the object storage.
     pub(crate) storage_heartbeat: Duration,
     /// Time between scheduled consistency checks. `None` disables them.
@@ -306,6 +307,14 @@ pub(crate) enum Error {
 }
 
 impl Config {
+    /// Returns the locations of scheduled backups, and of on-demand backups that specify no URL.
+    pub(crate) fn backup_urls(&self) -> Vec<String> {
+        let mut urls = Vec::from_iter(self.backup.as_ref().map(|backup| backup.url.clone()));
+        urls.extend(self.backup_default_url.clone());
+        urls.dedup();
+        urls
+    }
+
     pub(crate) fn from_args(args: Args) -> Result<Self, Error> {
         let Args {
             dir,

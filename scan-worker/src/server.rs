@@ -142,7 +142,11 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         launcher: launcher.clone(),
         rulesets: Arc::clone(&rulesets),
         datasets: Arc::clone(&datasets),
-        buckets: Arc::new(Buckets::new(buckets_only, profiles.clone()).with_temp_space(temp_space.with_own_limit(1))),
+        buckets: Arc::new(
+            Buckets::new(buckets_only, profiles.clone())
+                .with_excluded_dirs(excluded_dirs.clone())
+                .with_temp_space(temp_space.with_own_limit(1)),
+        ),
         passwords: passwords.clone(),
         metrics: metrics.clone(),
         watchdog: watchdog.clone(),
@@ -455,8 +459,9 @@ impl Worker {
         self.watchdog.set_cluster_storage(store.url());
         let datasets = Arc::clone(&self.datasets);
         let metrics = self.metrics.clone();
-        let buckets =
-            Arc::new(Buckets::new(self.buckets_only, self.profiles.clone()).with_temp_space(self.temp_space.clone()));
+        let buckets = Buckets::new(self.buckets_only, self.profiles.clone());
+        let buckets = buckets.with_excluded_dirs(self.excluded_dirs.clone());
+        let buckets = Arc::new(buckets.with_temp_space(self.temp_space.clone()));
         let inputs = Inputs::new(store.clone(), Arc::clone(&self.rulesets));
         let leader = Arc::clone(&self.client);
         let runner = Runner {

@@ -96,14 +96,16 @@ pub enum TestError {
 
 impl Engine {
     /// Creates an engine. Links in alerts point to `web_url`, unless the destination sets its own web UI address.
-    /// Each destination that writes tags verifies up to `verify_tags_per_s` of them per second.
+    /// Each destination that writes tags verifies each of them once in the cluster `cluster_id`, or continuously at
+    /// the rate `verify_tags_per_s`.
     pub fn new(
         host: Arc<dyn Host>,
         store: Store,
         keyring: Keyring,
         web_url: Option<String>,
         proxy: Proxy,
-        verify_tags_per_s: u32,
+        cluster_id: String,
+        verify_tags_per_s: Option<u32>,
     ) -> Self {
         let (sender_readers, counter_readers) = (Reader::for_lanes(store.clone()), Reader::for_lanes(store.clone()));
         let context = Arc::new(Context {
@@ -114,6 +116,7 @@ impl Engine {
             keyring,
             web_url,
             proxy,
+            cluster_id,
             verify_tags_per_s,
         });
         Self { context, running: Mutex::default(), tests: Semaphore::new(MAX_CONCURRENT_TESTS) }

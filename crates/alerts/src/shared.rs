@@ -25,8 +25,9 @@ pub(crate) struct Context {
     /// The default address of the web UI.
     pub(crate) web_url: Option<String>,
     pub(crate) proxy: Proxy,
-    /// Objects per second whose tags each idle destination verifies, or 0.
-    pub(crate) verify_tags_per_s: u32,
+    pub(crate) cluster_id: String,
+    /// Objects per second whose tags each idle destination verifies continuously, or 0. `None` verifies each tag once.
+    pub(crate) verify_tags_per_s: Option<u32>,
 }
 
 /// State shared by the tasks that deliver and count one destination's alerts in one lane.

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use types::Digest;
+use types::{Digest, Mount};
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -10,8 +10,9 @@ pub enum Error {
     /// The URL is invalid or not supported by this build.
     #[error("cannot use {url:?} as a corpus: {reason}")]
     Url { url: String, reason: String },
-    #[error("the corpus directory {path:?} does not exist")]
-    Missing { path: PathBuf },
+    /// `mount_point` is the likely place of the directory's volume, in case that is not mounted.
+    #[error("the corpus directory {path:?} does not exist; if it is on a volume, {}{mount_point}", Mount::ADVICE)]
+    Missing { path: PathBuf, mount_point: String },
     #[error("the corpus path {path:?} is not a directory")]
     NotADirectory { path: PathBuf },
     #[error("failed to open the corpus directory {path:?}")]
@@ -21,6 +22,11 @@ pub enum Error {
          files to scan"
     )]
     OwnState { path: PathBuf },
+    #[error(
+        "the corpus directory {path:?} is inside {excluded:?}, which is excluded from every corpus; choose a \
+         directory outside it"
+    )]
+    InsideExcluded { path: PathBuf, excluded: PathBuf },
     #[error(
         "the corpus directory {path:?} is on a pseudo file system such as /proc or /sys; choose a directory \
          on a disk"
@@ -53,6 +59,7 @@ impl Error {
             Self::Url { .. }
             | Self::NotADirectory { .. }
             | Self::OwnState { .. }
+            | Self::InsideExcluded { .. }
             | Self::PseudoFs { .. }
             | Self::NotApproved { .. }
             | Self::Format { .. }

@@ -144,13 +144,30 @@ impl Source {
     }
 
     /// Excludes `dirs` from listings, so that Dragnet does not endlessly scan its own output. A listing counts each
-    /// excluded directory as a skipped special entry. The listing fails if the corpus root itself is excluded.
+    /// excluded directory as a skipped special entry. The listing fails if the corpus root is in one of them.
     #[must_use]
     pub fn exclude_dirs(mut self, dirs: Vec<PathBuf>) -> Self {
         match &mut self.kind {
             Kind::Local(dir) => dir.exclude_dirs.extend(dirs),
         }
         self
+    }
+
+    /// Excludes the files directly in `dirs` for whose names `has_name` returns true. A listing counts each as a skipped
+    /// special entry. Other files in those directories are listed.
+    #[must_use]
+    pub fn exclude_files(mut self, dirs: Vec<PathBuf>, has_name: fn(&[u8]) -> bool) -> Self {
+        match &mut self.kind {
+            Kind::Local(dir) => dir.exclude_files = Some(local::ExcludedFiles { dirs, has_name }),
+        }
+        self
+    }
+
+    /// Fails if a listing would refuse the corpus root, for example because it is in an excluded directory.
+    pub fn check_root(&self) -> Result<(), Error> {
+        match &self.kind {
+            Kind::Local(dir) => dir.check_root(),
+        }
     }
 
     /// Starts a listing of the corpus.

@@ -28,6 +28,7 @@ mod http_client;
 mod key_escaping;
 mod key_probing;
 pub mod keys;
+mod lifecycle;
 mod list;
 mod listing_page;
 mod marker;

@@ -19,6 +19,7 @@ use crate::{
     conditional_write_probe::EtagForm,
     durable::{self, DurableDirs},
     key_escaping,
+    lifecycle::LifecycleClient,
     list::Pager,
     marker::{CachedCheck, Marker},
     resume, s3_config,
@@ -45,6 +46,8 @@ pub(crate) struct Inner {
     pub(crate) server: Option<String>,
     /// Lists single pages. Set for buckets only.
     pub(crate) pager: Option<Pager>,
+    /// Set for S3 only.
+    pub(crate) lifecycle: Option<LifecycleClient>,
     /// Set once the conditional write probe has passed.
     pub(crate) probe_passed: OnceCell<EtagForm>,
     /// Caches a successful credential check. While the cache is valid, an access-denied error on a read is assumed to
@@ -303,7 +306,16 @@ fn open_local(url: &str, parsed: &Url, create: bool) -> Result<Inner, Error> {
     };
     let dirs = Some(Arc::new(DurableDirs::new(root)));
     let (probe_passed, has_access) = Default::default();
-    Ok(Inner { url: url.to_owned(), objects, dirs, server: None, pager: None, probe_passed, has_access })
+    Ok(Inner {
+        url: url.to_owned(),
+        objects,
+        dirs,
+        server: None,
+        pager: None,
+        lifecycle: None,
+        probe_passed,
+        has_access,
+    })
 }
 
 pub(crate) fn env_pairs() -> Vec<(String, String)> {
@@ -358,15 +370,18 @@ pub(crate) fn open_remote(
         _ => unsupported(),
     })?;
     let mut server = None;
+    let mut lifecycle = None;
     let (objects, pager) = match scheme {
         ObjectStoreScheme::AmazonS3 => {
-            let mut builder = s3_config::builder(parsed, options).map_err(to_error)?;
+            let mut builder = s3_config::builder(parsed, options.clone()).map_err(to_error)?;
             if let Some(credentials) = credentials {
                 builder = builder.with_credentials(credentials);
             }
             let config_value = |key| builder.get_config_value(&key);
             server = config_value(AmazonS3ConfigKey::S3Endpoint).or_else(|| config_value(AmazonS3ConfigKey::Endpoint));
-            with_prefix(key_escaping::connect(builder, parsed).map_err(to_error)?, prefix)
+            let bucket = key_escaping::connect(builder, parsed).map_err(to_error)?;
+            lifecycle = Some(LifecycleClient::new(bucket.clone(), &options).map_err(to_error)?);
+            with_prefix(bucket, prefix)
         }
         ObjectStoreScheme::GoogleCloudStorage => {
             with_prefix(clouds::google(parsed, &options).map_err(to_error)?, prefix)
@@ -381,7 +396,16 @@ pub(crate) fn open_remote(
         _ => return Err(unsupported()),
     };
     let (probe_passed, has_access) = Default::default();
-    Ok(Inner { url: url.to_owned(), objects, dirs: None, server, pager: Some(pager), probe_passed, has_access })
+    Ok(Inner {
+        url: url.to_owned(),
+        objects,
+        dirs: None,
+        server,
+        pager: Some(pager),
+        lifecycle,
+        probe_passed,
+        has_access,
+    })
 }
 
 fn with_prefix(bucket: impl ObjectStore + PaginatedListStore + Clone, prefix: Path) -> (Box<dyn ObjectStore>, Pager) {

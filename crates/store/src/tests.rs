@@ -74,6 +74,7 @@ impl Server {
             dirs: None,
             server: Some(endpoint),
             pager: Some(pager),
+            lifecycle: None,
             probe_passed,
             has_access: Default::default(),
         };

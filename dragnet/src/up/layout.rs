@@ -102,6 +102,11 @@ impl Settings {
 
     /// Merges command-line options with the stored settings. Fails if they conflict with an existing cluster.
     pub(crate) fn merge(stored: Option<Self>, port: Option<u16>, orchestrators: Option<u16>) -> Result<Self> {
+        if let Some(port) = port
+            && stored.as_ref().is_none_or(|stored| !stored.bootstrapped)
+        {
+            super::port_plan::check_base(port)?;
+        }
         let Some(stored) = stored else {
             let fresh = (port.unwrap_or(super::DEFAULT_PORT), orchestrators.unwrap_or(3));
             return Ok(Self {

@@ -7,10 +7,13 @@
 //! +20..29   key-value servers                     +40..49   their admin ports
 //! ```
 //!
-//! A cluster on the default port has its web server on 7680 and its metrics on 7690, which all other clusters skip. The
-//! processes' own HTTP ports are assigned by the kernel.
+//! A cluster on the default port has its web server on 7680 and its metrics on 7690, which all other clusters skip.
+//! Orchestrators cannot skip a port, so a `--port` that would give them one of these is refused. The processes' own
+//! HTTP ports are assigned by the kernel.
 
 use std::ops::Range;
+
+use cli::report::UsageError;
 
 use super::{DEFAULT_PORT, layout::Settings, ports::ChosenPorts};
 
@@ -20,6 +23,8 @@ pub(super) const BLOCK_PORTS: u16 = 50;
 const DEFAULT_WEB_PORT: u16 = 7680;
 const DEFAULT_METRICS_PORT: u16 = 7690;
 
+/// The ports of the orchestrators. A cluster with one can grow to 3.
+const MEMBER_PORTS: u16 = 3;
 /// Size of a range: up to 8 ports for servers or cells, and 2 for [`ChosenPorts`].
 const RANGE_PORTS: u16 = 10;
 const WORKER_OFFSET: u16 = 10;
@@ -46,6 +51,20 @@ impl Settings {
     pub(crate) fn ports(&self) -> PortPlan {
         PortPlan { base: self.port, is_compact: self.compact_ports }
     }
+}
+
+/// Fails if the orchestrators of a new cluster at `base` would need a port of the default cluster.
+pub(super) fn check_base(base: u16) -> Result<(), UsageError> {
+    for (port, owner) in [(DEFAULT_WEB_PORT, "web UI"), (DEFAULT_METRICS_PORT, "metrics")] {
+        if (base..base.saturating_add(MEMBER_PORTS)).contains(&port) {
+            return Err(UsageError(format!(
+                "--port {base} reserves port {port} for an orchestrator, but a cluster on the default port uses that \
+                 for its {owner}; choose another one, for example --port {}",
+                DEFAULT_PORT + 2 * BLOCK_PORTS
+            )));
+        }
+    }
+    Ok(())
 }
 
 impl PortPlan {
@@ -155,14 +174,25 @@ mod tests {
     }
 
     #[test]
-    fn only_members_can_have_a_port_of_the_default_cluster() {
+    fn exactly_the_ports_that_collide_with_the_default_cluster_are_refused() {
         let all_ports = |base: u16| -> BTreeSet<u16> {
             (base..base + 3).chain(derived_ports(PortPlan::new(base), ChosenPorts::default())).collect()
         };
         let default = all_ports(DEFAULT_PORT);
-        let others = (7400..7900_u16).filter(|base| base.abs_diff(DEFAULT_PORT) >= BLOCK_PORTS);
-        let overlapping: Vec<_> = others.filter(|base| !all_ports(*base).is_disjoint(&default)).collect();
-        assert_eq!(overlapping, [7678, 7679, 7680, 7688, 7689, 7690]);
+        for base in (7400..7900_u16).filter(|base| base.abs_diff(DEFAULT_PORT) >= BLOCK_PORTS) {
+            let is_accepted = Settings::merge(None, Some(base), Some(1)).is_ok();
+            assert_eq!(is_accepted, all_ports(base).is_disjoint(&default), "{base}");
+        }
+    }
+
+    #[test]
+    fn only_an_existing_cluster_may_have_a_port_of_the_default_cluster() {
+        let error = Settings::merge(None, Some(7678), None).unwrap_err();
+        assert!(error.is::<UsageError>() && error.to_string().contains("port 7680"), "{error}");
+        let unstarted = Settings::merge(None, None, None).unwrap();
+        Settings::merge(Some(unstarted.clone()), Some(7690), None).unwrap_err();
+        let existing = Settings { port: 7690, bootstrapped: true, ..unstarted };
+        Settings::merge(Some(existing), Some(7690), None).unwrap();
     }
 
     #[test]

@@ -7,7 +7,11 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use cli::report::UsageError;
 use tokio::time::{Instant, sleep};
 
-use super::{DEFAULT_PORT, port_plan::BLOCK_PORTS, print_status};
+use super::{
+    DEFAULT_PORT,
+    port_plan::{BLOCK_PORTS, check_base},
+    print_status,
+};
 
 /// Maximum number of base ports that a search tries.
 const MAX_BASES: usize = 200;
@@ -116,7 +120,7 @@ async fn wait_until_free(first: u16, members: u16, others: &[u16], timeout: Dura
 /// Finds a base port for which all required ports are free. Searches upward from `from` in steps of a block.
 fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
     let span = offsets.iter().copied().max().unwrap_or(0).max(members);
-    let bases = (from..u16::MAX - span).step_by(BLOCK_PORTS.into());
+    let bases = (from..u16::MAX - span).step_by(BLOCK_PORTS.into()).filter(|base| check_base(*base).is_ok());
     bases.take(MAX_BASES).find(|base| matches!(first_taken(required(*base, members, offsets)), Ok(None)))
 }
 

@@ -99,11 +99,14 @@ pub(super) fn worker(config: &ClusterConfig, worker: Worker<'_>) -> Result<Proce
     let mut flag = |name: &str, value: OsString| args.extend([name.into(), value]);
     flag("--orchestrators", addresses.join(",").into());
     flag("--exclude-dir", layout.root().into());
-    // Exclude the key directories explicitly. A corpus may be inside the data directory, as the uploads corpus is, but
-    // it must never expose a key.
-    flag("--exclude-dir", layout.keyring().into());
-    flag("--exclude-dir", web::StateDir::of_local_cluster(layout.root()).path().into());
-    flag("--exclude-dir", layout.metrics().into());
+    // A corpus may be inside the data directory, as the uploads corpus is, but it must never expose a key or the state.
+    let mut own_dirs = vec![layout.keyring(), layout.metrics(), layout.logs(), layout.objects(), layout.cells()];
+    own_dirs.push(web::StateDir::of_local_cluster(layout.root()).path().into());
+    own_dirs.extend((1..=settings.orchestrators).map(|member| layout.orchestrator(member)));
+    own_dirs.extend((1..=kv::MAX_SERVERS).map(|server| layout.kv_server(server)));
+    for dir in own_dirs {
+        flag("--exclude-dir", dir.into());
+    }
     // The flags above override the user's variable, so it becomes a flag too.
     let chosen = std::env::var_os("DRAGNET_EXCLUDE_DIR").filter(|dirs| !dirs.is_empty());
     for dir in chosen.into_iter().chain(super::web::tls_dir()) {

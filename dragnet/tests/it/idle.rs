@@ -108,13 +108,42 @@ fn idle_cluster_reads_objects_only_on_request_or_after_a_failed_read() {
     assert!(!cluster.ok(&["status"]).contains("old versions"));
 }
 
-#[test]
-fn bucket_with_versioning_is_reported_and_collected_at_its_limit() {
+fn start_with_versioning() -> S3 {
     let s3 = S3::start();
     s3.bucket().has_version_ids = true;
     s3.bucket().keeps_versions = true;
+    s3
+}
+
+/// Returns the message of the item that needs attention, or an empty string.
+fn attention(cluster: &Cluster) -> String {
+    let status = cluster.objects(&["status"]);
+    status[0]["attention"]["items"][0]["message"].as_str().unwrap_or_default().to_owned()
+}
+
+#[test]
+fn bucket_whose_rules_cannot_be_read_is_named_but_needs_no_attention() {
+    let s3 = start_with_versioning();
+    s3.bucket().denies_lifecycle = true;
     let cluster = start(&s3);
     eventually("the status names the versions", || cluster.ok(&["status"]).contains("keeps old versions"));
+    let heartbeat = only_key(&s3, "clusters").unwrap();
+    let written = s3.bucket().writes_of(&heartbeat);
+    eventually("more heartbeats are written", || s3.bucket().writes_of(&heartbeat) >= written + 5);
+    assert_eq!(attention(&cluster), "");
+}
+
+#[test]
+fn bucket_with_versioning_needs_a_lifecycle_rule_and_is_collected_at_its_limit() {
+    let s3 = start_with_versioning();
+    let cluster = start(&s3);
+    eventually("the bucket needs attention", || attention(&cluster).contains("add a lifecycle rule"));
+    s3.bucket().lifecycle_rules = Some(
+        "<Rule><Status>Enabled</Status><Filter><Prefix>state/</Prefix></Filter>\
+         <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule>",
+    );
+    eventually("the rule is noticed", || attention(&cluster).is_empty());
+    assert!(!cluster.ok(&["status"]).contains("old versions"));
 
     let heartbeat = only_key(&s3, "clusters").unwrap();
     eventually("the heartbeat has more versions than other objects", || s3.bucket().writes_of(&heartbeat) >= 5);

@@ -61,6 +61,37 @@ fn empty_directory_at_the_root_fails_the_listing_on_any_worker() {
 }
 
 #[test]
+fn unmounted_volume_gives_one_item_for_all_its_corpora() {
+    let fixture = with_needles("files/mail", 1);
+    fixture.write("files/web/site/a", "hay");
+    fixture.write("deleted/a", "hay");
+    let _worker = fixture.worker("worker-a");
+    for (name, dir) in [("files", "files"), ("mail", "files/mail"), ("web", "files/web/site"), ("other", "deleted")] {
+        fixture.ok(&["corpus", "add", name, dir, "--list-every", "100ms"]);
+        eventually("the corpus is listed", || {
+            !fixture.objects(&["corpus", "show", name])[0]["last_listed_at_ms"].is_null()
+        });
+    }
+    fixture.rename("files", "volume");
+    fs::create_dir(fixture.path("files")).unwrap();
+    fs::remove_dir_all(fixture.path("deleted")).unwrap();
+    let expected = format!("mount {} cannot be read", fixture.path("files").display());
+    eventually("the volume and the deleted directory have one item each", || {
+        let status = fixture.objects(&["status"]).remove(0);
+        match status["attention"]["items"].as_array().map(Vec::as_slice) {
+            Some([volume, other]) if other["name"] == "other" => {
+                let message = volume["message"].as_str().unwrap();
+                if message.starts_with(&expected) && message.ends_with("corpora files, mail and web") {
+                    return Ok(());
+                }
+                Err(volume.clone())
+            }
+            _ => Err(status["attention"].clone()),
+        }
+    });
+}
+
+#[test]
 fn replaced_root_is_accepted_once_it_holds_a_file() {
     let fixture = with_needles("files", 3);
     let _worker = fixture.worker("worker-a");

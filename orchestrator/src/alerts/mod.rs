@@ -28,9 +28,11 @@ impl Alerts {
         config: &Config,
     ) -> Self {
         let locator = Arc::new(Locator::new(Arc::clone(&replica), storage.store.clone()));
+        let cluster_id = replica.identity.cluster_id.clone();
         let host = Arc::new(RaftHost { replica, proposer, locator: Arc::clone(&locator) });
         let (web_url, proxy) = (config.web_url.clone(), config.proxy.clone());
-        let engine = Engine::new(host, storage.store.clone(), keyring, web_url, proxy, config.verify_tags_per_s);
+        let engine =
+            Engine::new(host, storage.store.clone(), keyring, web_url, proxy, cluster_id, config.verify_tags_per_s);
         Self { engine, locator }
     }
 

@@ -50,7 +50,7 @@ pub(crate) struct Storage {
     pub(crate) health: StorageHealth,
     pub(crate) damage: Damage,
     pub(crate) rounds: Rounds,
-    /// Whether the bucket keeps the old versions of the heartbeat. Only the leader finds that out.
+    /// Whether the bucket keeps old heartbeats, and no known rule expires them. Only the leader finds that out.
     pub(crate) keeps_old_versions: AtomicBool,
 }
 

@@ -15,7 +15,7 @@ pub(crate) struct Progress {
     pub(crate) finished_at: Timestamp,
     pub(crate) is_requested: bool,
     pub(crate) verified_objects: u64,
-    /// Objects that could not be verified, because the storage returned an error.
+    /// Objects that could not be verified, for example because the storage returned an error.
     pub(crate) unreadable_objects: u64,
 }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -34,12 +35,25 @@ pub struct Buckets {
     profiles: CurrentProfiles,
     /// Whether directory corpora are rejected.
     buckets_only: bool,
+    excluded_dirs: Vec<PathBuf>,
     temp_space: Arc<TempSpace>,
 }
 
 impl Buckets {
     pub fn new(buckets_only: bool, profiles: CurrentProfiles) -> Self {
-        Self { downloaders: Mutex::default(), profiles, buckets_only, temp_space: Arc::default() }
+        Self {
+            downloaders: Mutex::default(),
+            profiles,
+            buckets_only,
+            excluded_dirs: Vec::new(),
+            temp_space: Arc::default(),
+        }
+    }
+
+    /// Refuses the corpora in `excluded_dirs`, so that files that were listed before the exclusion are not read either.
+    #[must_use]
+    pub fn with_excluded_dirs(self, excluded_dirs: Vec<PathBuf>) -> Self {
+        Self { excluded_dirs, ..self }
     }
 
     /// Sets the space for containers that exceed the size limit for files.
@@ -64,7 +78,8 @@ impl Buckets {
         let approved = corpus.approved_urls.clone();
         stall::open_corpus(&tenant, &url);
         let buckets = Arc::clone(self);
-        stall::blocking(move || buckets.open(&tenant, &url, &approved)).await?
+        let origin = stall::blocking(move || buckets.open(&tenant, &url, &approved)).await??;
+        Ok(origin.exclude_backups(&corpus.backup_urls))
     }
 
     /// Opens a corpus's directory or bucket. Blocks, and must be called within a Tokio runtime.
@@ -74,11 +89,12 @@ impl Buckets {
     pub fn open(&self, tenant: &Tenant, url: &str, approved: &[String]) -> Result<Origin, Error> {
         let profiles = Arc::clone(&self.profiles.borrow());
         if !Bucket::is_url(url) {
-            return if self.buckets_only {
-                Err(Error::BucketsOnly)
-            } else {
-                Ok(Origin::Directory(Source::open_within(url, approved)?.exclude_dirs(profiles.credential_dirs())))
-            };
+            if self.buckets_only {
+                return Err(Error::BucketsOnly);
+            }
+            let source = Source::open_within(url, approved)?.exclude_dirs(profiles.credential_dirs());
+            source.clone().exclude_dirs(self.excluded_dirs.clone()).check_root()?;
+            return Ok(Origin::Directory(source));
         }
         let profile = profiles.select(tenant, url)?;
         let mut downloaders = self.downloaders.locked();
@@ -118,6 +134,19 @@ mod tests {
         for url in ["file:///x", "FILE:///x", " file:///x", "fi\tle:///x", "file:/x", "/x"] {
             assert!(matches!(buckets.open(&Tenant::default(), url, &[]), Err(Error::BucketsOnly)), "{url:?}");
         }
+    }
+
+    #[test]
+    fn corpus_in_an_excluded_directory_cannot_be_opened_for_reading() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir_all(dir.path().join("secret/below")).unwrap();
+        let buckets =
+            Buckets::new(false, watch::channel(Arc::default()).1).with_excluded_dirs(vec![dir.path().join("secret")]);
+        let open =
+            |path: &str| buckets.open(&Tenant::default(), &format!("file://{}/{path}", dir.path().display()), &[]);
+        assert!(matches!(open("secret/below"), Err(Error::Directory(corpus::Error::InsideExcluded { .. }))));
+        assert!(matches!(open("secret"), Err(Error::Directory(corpus::Error::OwnState { .. }))));
+        open("").unwrap();
     }
 
     #[test]

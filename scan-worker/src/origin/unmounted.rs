@@ -1,6 +1,7 @@
 //! Reports corpus directories that appear to be unmounted.
 
 use corpus::{FileEntry, Presence, display_key};
+use protocol::causes::SEEMS_UNMOUNTED;
 use types::Mount;
 
 use super::Origin;
@@ -11,8 +12,8 @@ use crate::stall;
 /// Keep the message short: the leader truncates it at 500 characters, which currently leaves 180 for the path.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{path} is empty and does not seem to be the directory that held the listed files; mount its volume on this \
-     worker. If the files were really deleted, create any file in it, or remove the corpus and add it again"
+    "{path}{SEEMS_UNMOUNTED}; mount its volume on this worker. If the files were really deleted, create any file in \
+     it, or remove the corpus and add it again"
 )]
 pub(crate) struct Unmounted {
     path: String,

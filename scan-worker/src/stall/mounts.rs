@@ -7,8 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use protocol::causes::{CHECK_MOUNT, is_storage_error};
-use types::{Digest, Lock as _};
+use protocol::causes::is_storage_error;
+use types::{Digest, Lock as _, Mount};
 use url::Url;
 
 use super::Activity;
@@ -46,7 +46,7 @@ impl MountTable {
         let path = Url::parse(url).ok().and_then(|url| url.to_file_path().ok()).unwrap_or_default();
         let above = self.lines().map(mount_point).filter(|mount| mount.parent().is_some() && path.starts_with(mount));
         match above.max() {
-            Some(mount) => format!("{CHECK_MOUNT}{}", corpus::display_key(mount.as_os_str().as_bytes())),
+            Some(mount) => format!("{}{}", Mount::ADVICE, corpus::display_key(mount.as_os_str().as_bytes())),
             None => "check its mount".to_owned(),
         }
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::Result;
-use store::{CasResult, Store};
+use store::{CasResult, Store, keys};
 
 use super::{
     as_corpus::check_pages,
@@ -65,10 +65,13 @@ async fn check_old_versions(location: &Location, store: &Store) -> Outcome {
         None => Ok(false),
     };
     Ok(match is_kept {
-        Ok(true) => Success::Warning {
-            problem: "the bucket has versioning, and a cluster overwrites its heartbeat 2,880 times a day",
-            remedy: "add a lifecycle rule that expires noncurrent versions below this URL after 1 day, unless it has \
-                     one",
+        Ok(true) => match location.store.expires_old_versions(&keys::heartbeat("")).await {
+            Some(true) => Success::Passed("a lifecycle rule expires them".to_owned()),
+            Some(false) | None => Success::Warning {
+                problem: "the bucket has versioning, and a cluster overwrites its heartbeat 2,880 times a day",
+                remedy: "add a lifecycle rule that expires noncurrent versions below this URL after 1 day; if it has \
+                         one on S3, allow s3:GetLifecycleConfiguration",
+            },
         },
         Ok(false) => Success::Passed("an overwritten object leaves none".to_owned()),
         Err(_) => Success::Skipped("the server rejects reads of a version"),

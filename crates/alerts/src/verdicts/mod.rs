@@ -10,6 +10,7 @@ mod rejected;
 mod repair;
 mod s3;
 mod tags;
+mod unchecked;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -24,7 +25,7 @@ use types::{CorpusId, FileOrdinal, SegmentOrdinal};
 
 use crate::{
     Failure,
-    endpoint::Endpoint,
+    endpoint::{Endpoint, wait_for_missing_key},
     response::Attempt,
     shared::{Context, Shared, Signal},
 };
@@ -72,7 +73,9 @@ impl<'a> VerdictSender<'a> {
         loop {
             let Signal { revision, passed_tests, .. } = *signal.borrow_and_update();
             if self.settings != (revision, passed_tests) {
-                self = Self { settings: (revision, passed_tests), ..Self::new(self.context, self.shared) };
+                // `dragnet alerts test` also requests a verification of all tags.
+                let repair = Repair::new(passed_tests != self.settings.1);
+                self = Self { settings: (revision, passed_tests), repair, ..Self::new(self.context, self.shared) };
             }
             let is_off = |it: &Destination| !it.is_active() || !it.spec.receives_verdicts();
             if self.context.host.read(|state| state.destination(&self.shared.key).is_none_or(is_off)) {
@@ -92,7 +95,10 @@ impl<'a> VerdictSender<'a> {
                 self.endpoint = None;
                 let reset =
                     async { signal.wait_for(|it| (it.revision, it.passed_tests) != self.settings).await.is_ok() };
-                _ = timeout(delay, reset).await;
+                tokio::select! {
+                    _ = timeout(delay, reset) => {}
+                    () = wait_for_missing_key(self.context, self.shared) => {}
+                }
             } else if matches!(result, Ok(false)) {
                 sleep(MIN_CHECK_INTERVAL).await;
                 _ = timeout(MAX_CHECK_INTERVAL, changes.changed()).await;

@@ -73,7 +73,15 @@ impl Cluster {
         };
         member.apply(Command::PutCorpus { key: corpus_key(), spec });
         let corpus = member.state.lock().unwrap().corpus_id(&corpus_key()).unwrap();
-        let engine = Arc::new(Engine::new(member.clone(), store.clone(), keyring.clone(), None, Proxy::default(), 0));
+        let engine = Arc::new(Engine::new(
+            member.clone(),
+            store.clone(),
+            keyring.clone(),
+            None,
+            Proxy::default(),
+            "main".to_owned(),
+            Some(0),
+        ));
         let mut cluster =
             Self { member, engine, store, proxy: Proxy::default(), keyring, corpus, running: JoinSet::new(), dir };
         cluster.list(segments).await;
@@ -92,7 +100,8 @@ impl Cluster {
             self.keyring.clone(),
             web_url,
             self.proxy.clone(),
-            0,
+            "main".to_owned(),
+            Some(0),
         ));
         let engine = Arc::clone(&self.engine);
         self.running.spawn(async move { engine.run().await });
@@ -127,7 +136,8 @@ impl Cluster {
     }
 
     pub(crate) fn put(&self, name: &str, spec: DestinationSpec, approve: bool) {
-        let put = AlertCommand::Put { key: key(name), spec: Box::new(spec), by: "alice".to_owned(), approve };
+        let put =
+            AlertCommand::Put { key: key(name), spec: Box::new(spec), by: "alice".to_owned(), approve, since: None };
         self.member.apply(Command::Alerts(put));
     }
 

@@ -43,14 +43,28 @@ pub(crate) struct LocalDir {
     approved: Vec<PathBuf>,
     /// Directories that listings skip.
     pub(crate) exclude_dirs: Vec<PathBuf>,
+    pub(crate) exclude_files: Option<ExcludedFiles>,
     open_errors: OpenErrors,
+}
+
+/// See [`crate::Source::exclude_files`].
+#[derive(Clone, Debug)]
+pub(crate) struct ExcludedFiles {
+    pub(crate) dirs: Vec<PathBuf>,
+    pub(crate) has_name: fn(&[u8]) -> bool,
 }
 
 impl LocalDir {
     pub(crate) fn open(path: PathBuf, approved: Vec<PathBuf>) -> Result<Self, Error> {
-        let dir = Self { path, approved, exclude_dirs: Vec::new(), open_errors: OpenErrors::default() };
+        let open_errors = OpenErrors::default();
+        let dir = Self { path, approved, exclude_dirs: Vec::new(), exclude_files: None, open_errors };
         dir.open_root()?;
         Ok(dir)
+    }
+
+    pub(crate) fn check_root(&self) -> Result<(), Error> {
+        tree::Tree::open(self)?;
+        Ok(())
     }
 
     pub(crate) fn walk(&self) -> Walk {
@@ -93,7 +107,10 @@ impl LocalDir {
         };
         opened.map_err(|error| match error {
             Errno::XDEV if !self.approved.is_empty() => Error::NotApproved { path: path() },
-            Errno::NOENT => Error::Missing { path: path() },
+            Errno::NOENT => {
+                let mount_point = mounts::likely_mount_point(&self.path).as_os_str().as_bytes();
+                Error::Missing { path: path(), mount_point: crate::display_key(mount_point) }
+            }
             Errno::NOTDIR => Error::NotADirectory { path: path() },
             error => Error::Open { path: path(), source: error.into() },
         })

@@ -4,7 +4,7 @@
 //! Deleting files leaves the same directory in place. Unmounting a volume exposes the mount point, which is a different
 //! directory.
 
-use std::os::fd::OwnedFd;
+use std::{fs, os::fd::OwnedFd, path::Path};
 
 use rustix::fs::{AtFlags, OFlags, StatxAttributes, StatxFlags, fstat, statat, statx};
 use types::Mount;
@@ -129,6 +129,22 @@ impl Directory {
 /// Returns whether `root` is the directory that `recorded` describes.
 pub(super) fn is_recorded_root(root: &OwnedFd, recorded: &Mount) -> bool {
     Directory::stat(b"", root).is_some_and(|root| is_same(recorded, &root.identity))
+}
+
+/// Returns the path at which the volume of a `missing` directory was probably mounted.
+///
+/// Unmounting leaves the mount point empty, or removes it. This is therefore the nearest ancestor that exists if that
+/// is empty, and otherwise the outermost one that is missing.
+pub(super) fn likely_mount_point(missing: &Path) -> &Path {
+    let mut outermost = missing;
+    for ancestor in missing.ancestors().skip(1) {
+        if ancestor.exists() {
+            let is_empty = fs::read_dir(ancestor).is_ok_and(|mut entries| entries.next().is_none());
+            return if is_empty { ancestor } else { outermost };
+        }
+        outermost = ancestor;
+    }
+    outermost
 }
 
 fn is_same(a: &Mount, b: &Mount) -> bool {

@@ -1,9 +1,9 @@
 //! An open corpus root. Decides which directories are entered, so that listings and single-file look-ups agree.
 
-use std::os::fd::OwnedFd;
+use std::{collections::BTreeMap, os::fd::OwnedFd, path::PathBuf};
 
 use rustix::{
-    fs::{AtFlags, Dir, FileType, OFlags, Stat, fstat, stat, statat},
+    fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, openat, stat, statat},
     io::Errno,
 };
 
@@ -14,6 +14,11 @@ const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::
 /// Depth at which [`Tree::has_files`] gives up and assumes that there are files. This bounds its use of file
 /// descriptors, which is 2 per level.
 const MAX_SEARCH_DEPTH: usize = 32;
+/// The file that marks the data directory of `dragnet up`.
+const UP_SETTINGS: &str = "up.json";
+
+/// The paths of the excluded directories, by their device and inode numbers.
+type Excluded = BTreeMap<(u64, u64), PathBuf>;
 
 #[derive(Debug)]
 pub(super) struct Tree {
@@ -21,8 +26,7 @@ pub(super) struct Tree {
     pub(super) root: OwnedFd,
     /// The root's device number.
     device: Option<u64>,
-    /// Device and inode numbers of the excluded directories.
-    excluded: Vec<(u64, u64)>,
+    excluded: Excluded,
 }
 
 /// The reason why a directory is not listed.
@@ -40,11 +44,21 @@ impl Tree {
         let root = dir.open_root()?;
         // Match by inode, so that links and alternative spellings cannot bypass the exclusion. Missing paths are
         // ignored.
-        let stats = dir.exclude_dirs.iter().filter_map(|path| stat(path).ok());
-        let excluded: Vec<_> = stats.map(|stat| (stat.st_dev, stat.st_ino)).collect();
+        let mut excluded = Excluded::new();
+        for path in &dir.exclude_dirs {
+            if let Ok(stat) = stat(path) {
+                excluded.insert((stat.st_dev, stat.st_ino), path.clone());
+            }
+        }
         let identity = identity(&root);
-        if identity.is_some_and(|identity| excluded.contains(&identity)) {
+        if identity.is_some_and(|identity| excluded.contains_key(&identity)) {
             return Err(Error::OwnState { path: dir.path.clone() });
+        }
+        // The data directory of `dragnet up` holds corpora, such as the uploads. Its other parts are excluded by name.
+        if let Some(ancestor) = nearest_excluded_ancestor(&root, &excluded)
+            && !ancestor.join(UP_SETTINGS).exists()
+        {
+            return Err(Error::InsideExcluded { path: dir.path.clone(), excluded: ancestor.clone() });
         }
         if pseudo_fs::is_pseudo_fs(&root) {
             return Err(Error::PseudoFs { path: dir.path.clone() });
@@ -73,7 +87,7 @@ impl Tree {
             let name = entry.file_name();
             let child = [key, name.to_bytes()].concat();
             match file_type(&statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW).ok()?) {
-                FileType::RegularFile => Some(child),
+                FileType::RegularFile if !self.excludes_file(&dir, name.to_bytes()) => Some(child),
                 // `enter` rejects `.` and `..`.
                 FileType::Directory => self.enter(&child).is_ok().then(|| [child.as_slice(), &b"/"[..]].concat()),
                 _ => None,
@@ -94,7 +108,7 @@ impl Tree {
             heartbeat::beat();
             let name = entry.file_name();
             match statat(dir, name, AtFlags::SYMLINK_NOFOLLOW).map(|stat| file_type(&stat)) {
-                Ok(FileType::RegularFile) => true,
+                Ok(FileType::RegularFile) => !self.excludes_file(dir, name.to_bytes()),
                 // `open_in` rejects `.` and `..`.
                 Ok(FileType::Directory) => beneath::open_in(dir, name.to_bytes(), DIRECTORY).is_ok_and(|child| {
                     !self.should_skip(&child) && (depth == MAX_SEARCH_DEPTH || self.search(&child, depth + 1))
@@ -115,12 +129,39 @@ impl Tree {
         }
     }
 
+    /// Returns whether listings skip the file `name` in `dir`.
+    pub(super) fn excludes_file(&self, dir: &OwnedFd, name: &[u8]) -> bool {
+        let Some(files) = &self.dir.exclude_files else { return false };
+        // The paths are resolved only now, because a directory may be created during a listing.
+        let is_dir = |path: &PathBuf| stat(path).is_ok_and(|stat| identity(dir) == Some((stat.st_dev, stat.st_ino)));
+        (files.has_name)(name) && files.dirs.iter().any(is_dir)
+    }
+
     /// Returns whether a directory holds Dragnet's own state or is on a pseudo file system. `/proc` alone has millions
     /// of files that change with every listing, and reading some files in `/sys` has side effects.
     fn should_skip(&self, dir: &OwnedFd) -> bool {
         let Some((device, inode)) = identity(dir) else { return false };
         // Only a directory on another device can have a different file system type.
-        self.excluded.contains(&(device, inode)) || (self.device != Some(device) && pseudo_fs::is_pseudo_fs(dir))
+        self.excluded.contains_key(&(device, inode)) || (self.device != Some(device) && pseudo_fs::is_pseudo_fs(dir))
+    }
+}
+
+/// Returns the innermost excluded directory above `dir`. It follows `..`, so links in the corpus's path hide none.
+fn nearest_excluded_ancestor<'e>(dir: &OwnedFd, excluded: &'e Excluded) -> Option<&'e PathBuf> {
+    let parent_of = |dir: &OwnedFd| openat(dir, c"..", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok();
+    let mut child = identity(dir)?;
+    let mut ancestor = parent_of(dir)?;
+    loop {
+        let current = identity(&ancestor)?;
+        // `/` is its own parent.
+        if current == child {
+            return None;
+        }
+        if let Some(path) = excluded.get(&current) {
+            return Some(path);
+        }
+        child = current;
+        ancestor = parent_of(&ancestor)?;
     }
 }
 

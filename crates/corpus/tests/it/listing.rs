@@ -69,6 +69,34 @@ fn root_url_may_contain_spaces_and_non_utf8_bytes() {
 }
 
 #[test]
+fn root_inside_an_excluded_directory_is_refused_unless_that_is_the_data_directory() {
+    let dir = TestDir::with_files(&["secret/a/b/key", "data/up.json", "data/uploads/red/a", "data/web/index/a"]);
+    dir.link("link", "secret/a");
+    let list = |root: &str| {
+        let source = Source::open(&file_url(dir.path(root).to_str().unwrap())).unwrap();
+        source.exclude_dirs(["secret", "data", "data/web"].map(|name| dir.path(name)).into()).list().finish()
+    };
+    for (root, expected) in [("secret/a", "secret"), ("link/b", "secret"), ("data/web/index", "data/web")] {
+        let error = list(root).unwrap_err();
+        assert!(matches!(&error, Error::InsideExcluded { excluded, .. } if *excluded == dir.path(expected)), "{error}");
+    }
+    assert!(matches!(list("data"), Err(Error::OwnState { .. })));
+    list("data/uploads/red").unwrap();
+}
+
+#[test]
+fn missing_root_names_its_likely_mount_point() {
+    let dir = TestDir::with_files(&["media/other"]);
+    fs::create_dir(dir.path("nfs")).unwrap();
+    for (root, mount_point) in
+        [("nfs/mail", "nfs"), ("nfs/web/a", "nfs"), ("media/usb", "media/usb"), ("media/usb/a/b", "media/usb")]
+    {
+        let error = Source::open(&file_url(dir.path(root).to_str().unwrap())).unwrap_err().to_string();
+        assert!(error.ends_with(&format!("check its mount at {}", dir.path(mount_point).display())), "{error}");
+    }
+}
+
+#[test]
 fn rejects_invalid_corpus_urls_with_a_reason() {
     let dir = TestDir::with_files(&["file"]);
     let url = |key: &str| file_url(dir.path(key).to_str().unwrap());

@@ -3,6 +3,8 @@
 //! A failure's own error goes first. Work that has stalled without an error is attributed to a current outage, unless
 //! it had stalled before that began. Workers report errors as text, so this module also has the phrases that mark them.
 
+use types::Mount;
+
 use crate::v1::{BackgroundJob, Cause, CauseKind, Corpus, Stall, StallPhase, StalledWork};
 
 /// The name of the background job that probes the cluster's storage.
@@ -11,8 +13,8 @@ pub const STORAGE_PROBE_JOB: &str = "storage_probe";
 pub const STORAGE_SILENT: &str = "the cluster's storage does not answer";
 /// A part of a worker's error if a corpus's bucket can be listed, but all reads fail.
 pub const NO_OBJECT: &str = "the bucket returns none of the objects that were tried";
-/// Precedes the mount point at the end of a worker's error.
-pub const CHECK_MOUNT: &str = "check its mount at ";
+/// Follows the path in a worker's error if a directory seems to be unmounted.
+pub const SEEMS_UNMOUNTED: &str = " is empty and does not seem to be the directory that held the listed files";
 
 /// The problems of a gate that another problem can cause.
 pub mod gate {
@@ -229,14 +231,24 @@ fn cause_of_gate(corpus: &Corpus, probe: StorageProbe) -> Option<Cause> {
 
 /// Returns the cause of a failure to list or read the corpus at `url`.
 fn corpus_access(url: &str, error: &str) -> Cause {
-    let name = match (error.rsplit_once(CHECK_MOUNT), url.split_once("://")) {
-        (Some((_, mount)), _) => format!("mount {mount}"),
+    let name = match (mount_point(error), url.split_once("://")) {
+        (Some(mount), _) => format!("mount {mount}"),
         (None, Some((scheme, rest))) if scheme != "file" && contains_any(error, &BUCKET_PHRASES) => {
             format!("bucket {scheme}://{}", rest.split_once('/').map_or(rest, |(bucket, _)| bucket))
         }
         (None, _) => String::new(),
     };
     Cause::new(CauseKind::CorpusAccess, &name)
+}
+
+/// Returns the mount point that a worker's error names.
+fn mount_point(error: &str) -> Option<&str> {
+    let path = match error.split_once(SEEMS_UNMOUNTED) {
+        // The failed operation may precede the path.
+        Some((start, _)) => &start[start.find('/')?..],
+        None => error.rsplit_once(Mount::ADVICE)?.1,
+    };
+    Some(path.trim_end_matches('/'))
 }
 
 /// Returns the time from which a stall was reported.

@@ -106,6 +106,20 @@ fn failed_listing_explains_newer_stalls_and_the_gate() {
 }
 
 #[test]
+fn errors_of_an_unmounted_volume_name_the_same_mount() {
+    for error in [
+        format!("/mnt/a: b/{SEEMS_UNMOUNTED}; mount its volume on this worker"),
+        format!("/mnt/a: b{SEEMS_UNMOUNTED}; mount its volume on this worker"),
+        format!("the corpus directory \"/mnt/a: b/mail\" does not exist; {}/mnt/a: b", Mount::ADVICE),
+    ] {
+        let stalls = vec![scan(StallPhase::Retrying, 2, &format!("failed to open the corpus: {error}"))];
+        let corpus = attributed(Corpus { listing_error: error, stalls, ..Corpus::default() }, HEALTHY);
+        let causes = [corpus.listing_cause.as_ref(), corpus.stalls[0].cause.as_ref()];
+        assert_eq!(causes.map(describe), ["CorpusAccess mount /mnt/a: b"; 2]);
+    }
+}
+
+#[test]
 fn unavailable_dataset_explains_only_a_scan_that_has_not_started() {
     let causes = [StallPhase::Waiting, StallPhase::Running].map(|phase| {
         let note = DatasetNote { dataset: "nsrl".to_owned(), note: "currently unavailable".to_owned(), passing: true };

@@ -18,6 +18,7 @@
 //! proofs/noticed.json                            when a leader first saw each of those; updated by leaders
 //! litter/<directory>/<digest>.txt                unreferenced objects of that directory, and since when
 //! scrub/<name>.json                              the progress of a cluster's scrub; updated by leaders
+//! tag-checks/<name>/<tenant>/<destination>.json  the segments whose tags are not verified yet; updated by leaders
 //! replaced/<manifest digest>.txt                 objects that the merge into that segment replaced
 //! backup-marks/<name>-<log index>                empty; its modification time tells when a backup was taken
 //! audit/<archive>/<tenant>/<first index>-<last index>.jsonl    audit records; never deleted
@@ -37,6 +38,8 @@ use types::{CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdin
 
 pub use audit::{AuditObject, audit_change, audit_prefix};
 
+/// The end of the name of each object in a backup location.
+pub const BACKUP_SUFFIX: &str = ".backup";
 /// Key of the probe object for conditional writes. See [`crate::Store::requiring_conditional_writes`].
 pub const CONDITIONAL_WRITE_PROBE: &str = "conditional-writes";
 
@@ -70,6 +73,20 @@ pub fn gc_candidates_dir(key: &str) -> &str {
 /// Returns the key of the object from which a new leader resumes the cluster's scrub.
 pub fn scrub_checkpoint(cluster: &str) -> String {
     format!("scrub/{cluster}.json")
+}
+
+/// Returns whether `name` has the form of a backup's, such as `20261122T201500Z-main-1c1f5c9d4e-8123.backup`.
+pub fn is_backup_name(name: &[u8]) -> bool {
+    let Some(stem) = name.strip_suffix(BACKUP_SUFFIX.as_bytes()) else { return false };
+    let Some((time, rest)) = str::from_utf8(stem).ok().and_then(|stem| stem.split_once('-')) else { return false };
+    let Some((cluster_id, index)) = rest.rsplit_once('-') else { return false };
+    let time_pattern = time.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte });
+    time_pattern.eq(*b"00000000T000000Z") && !cluster_id.contains('/') && index.parse::<u64>().is_ok()
+}
+
+/// Returns the key of the object from which a new leader resumes the verification of a destination's tags.
+pub fn tag_checkpoint(cluster: &str, destination: &types::DestinationKey) -> String {
+    format!("tag-checks/{cluster}/{}/{}.json", destination.tenant, destination.name)
 }
 
 /// Prefix of the lists of objects that compaction replaced.

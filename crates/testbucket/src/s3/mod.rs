@@ -43,6 +43,9 @@ pub struct Bucket {
     pub has_version_ids: bool,
     /// Whether reads find old versions by their IDs. Otherwise they ignore the ID.
     pub keeps_versions: bool,
+    /// The `Rule` elements of the lifecycle configuration, if there is one.
+    pub lifecycle_rules: Option<&'static str>,
+    pub denies_lifecycle: bool,
     /// The number of writes after which a key refuses more.
     pub max_versions: Option<usize>,
     /// The method and path of each request.
@@ -65,6 +68,7 @@ impl Bucket {
         self.log.push(format!("{} {}", request.method, request.path));
         let path = &request.path[1..];
         let reply = match (request.method.as_str(), path.split_once('/').unwrap_or((path, ""))) {
+            ("GET", ("files", "")) if request.param("lifecycle").is_some() => self.lifecycle(),
             ("GET", ("files", "")) => self.list(request),
             ("GET" | "HEAD", ("files", key)) => self.read(key, request),
             ("PUT", ("files", key)) => self.put(key, request),
@@ -74,6 +78,14 @@ impl Bucket {
         };
         self.rejected.extend((reply.status == 412).then_some(request.connection));
         reply
+    }
+
+    fn lifecycle(&self) -> Reply {
+        match self.lifecycle_rules {
+            _ if self.denies_lifecycle => Reply::error(403, "AccessDenied"),
+            Some(rules) => Reply::new(200, format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>")),
+            None => Reply::error(404, "NoSuchLifecycleConfiguration"),
+        }
     }
 
     /// Returns an object's quoted ETag, which changes with its content and with every write.

@@ -59,6 +59,19 @@ fn public_server_waits_for_its_port_and_excluded_directories_stay_unread() {
     });
     cluster.ok(&["corpus", "add", "secrets", secrets.to_str().unwrap()]);
     eventually("the listing is refused", || cluster.ok(&["corpus", "list", "--json"]).contains("Dragnet's own state"));
+
+    for (name, dir, reason) in [
+        ("below", "secrets/below", "is excluded from every corpus"),
+        ("logs", "data/logs/below", "is excluded from every corpus"),
+        ("raft", "data/orchestrator-1", "Dragnet's own state"),
+    ] {
+        cluster.ok(&["corpus", "add", name, cluster.write_dir(dir, &[]).to_str().unwrap()]);
+        eventually(&format!("{dir} is refused"), || cluster.ok(&["corpus", "show", name, "--json"]).contains(reason));
+    }
+    cluster.ok(&["corpus", "add", "own", cluster.write_dir("data/samples", &[("a", "hay")]).to_str().unwrap()]);
+    eventually("a corpus in the data directory is listed", || {
+        cluster.objects(&["corpus", "show", "own"])[0]["files"] == 1
+    });
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod deletions;
 pub(crate) mod gc;
 mod marks;
 mod merges;
+mod old_versions;
 mod pace;
 mod pass;
 mod replaced;

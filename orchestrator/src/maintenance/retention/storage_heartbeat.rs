@@ -11,9 +11,9 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use futures::TryStreamExt as _;
 use store::{ObjectInfo, Store, keys};
-use tokio::time::{Instant, timeout};
 use types::Timestamp;
 
+use super::old_versions::{NO_RULE, OldVersions};
 use crate::{
     jobs::{Failure, Pass},
     storage::{
@@ -27,18 +27,6 @@ const HEARTBEAT_TTL_MS: u64 = 7 * 24 * 3_600_000;
 /// Tolerated skew between cluster time and the object storage's clock. Clocks normally differ by seconds, and some
 /// storage timestamps have a resolution of only 1 s.
 const TOLERANCE_MS: u64 = 300_000;
-/// Interval between checks of whether the bucket keeps old versions.
-const VERSION_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
-/// Time limit of such a check, which delays the next heartbeat.
-const VERSION_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A leader's memory of its heartbeats.
-#[derive(Default)]
-pub(crate) struct Beats {
-    /// The version ID of the last heartbeat, if the storage returned one.
-    version: Option<String>,
-    checked_at: Option<Instant>,
-}
 
 pub(super) struct StorageUsers {
     /// Time of this cluster's heartbeat.
@@ -87,11 +75,12 @@ pub(crate) async fn storage_time(storage: &Storage) -> Option<Timestamp> {
     write_heartbeat(storage).await.ok().map(|users| users.at).filter(|at| at.0 > 0)
 }
 
-/// Writes the leader's periodic heartbeat, even if garbage collection is disabled.
+/// Writes the leader's periodic heartbeat, even if garbage collection is disabled. Fails while its old versions
+/// accumulate.
 pub(crate) async fn heartbeat(
     storage: &Storage,
     interval: Duration,
-    beats: &mut Beats,
+    old_versions: &mut OldVersions,
     pass: &mut Pass,
 ) -> Result<(), Failure> {
     storage.replica.ensure_leader().await?;
@@ -106,34 +95,12 @@ pub(crate) async fn heartbeat(
         }
         written => written?,
     };
-    match std::mem::replace(&mut beats.version, version) {
-        Some(replaced) if beats.checked_at.is_none_or(|at| at.elapsed() >= VERSION_CHECK_INTERVAL) => {
-            beats.checked_at = Some(Instant::now());
-            Box::pin(check_old_version(storage, &key, &replaced)).await;
-        }
-        Some(_) => {}
-        None => storage.keeps_old_versions.store(false, Ordering::Relaxed),
+    Box::pin(old_versions.record(storage, version, interval)).await;
+    if old_versions.lacks_rule() {
+        pass.fail(NO_RULE.to_owned());
     }
     pass.next_in(interval);
     Ok(())
-}
-
-/// Records whether the bucket has kept the `replaced` version of the heartbeat, and warns when it first does.
-async fn check_old_version(storage: &Storage, key: &str, replaced: &str) {
-    match timeout(VERSION_CHECK_TIMEOUT, storage.store.keeps_version(key, replaced)).await {
-        Ok(Ok(is_kept)) => {
-            let was_kept = storage.keeps_old_versions.swap(is_kept, Ordering::Relaxed);
-            if is_kept && !was_kept {
-                tracing::warn!(
-                    key,
-                    "bucket keeps every heartbeat; it needs a lifecycle rule that expires old versions"
-                );
-            }
-        }
-        // Servers without versioning may reject the request.
-        Ok(Err(error)) => tracing::debug!(error = error.summary(), "failed to check for old versions"),
-        Err(_) => tracing::debug!("timed out checking for old versions"),
-    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! progress is stored, so that a new leader neither repeats a round nor skips a part of it.
 
 mod content;
+mod retries;
 mod round;
 mod schedule;
 
@@ -22,6 +23,7 @@ use crate::{
     storage::{Storage, damage::Problem, object::Object, repair},
 };
 use content::read;
+use retries::{MAX_RETRIES, Retries};
 pub(crate) use schedule::Mode;
 use schedule::{Checkpoint, Schedule};
 
@@ -46,8 +48,9 @@ pub(crate) struct Scrub {
     schedule: Option<Schedule>,
     suspects: VecDeque<Object>,
     searched_at: Option<Instant>,
-    /// Objects that could not be read, at most [`SUSPECTS_PER_TICK`]. The scrub fails until they can.
+    /// Objects that could not be read, at most [`MAX_RETRIES`]. The scrub fails until they can.
     unreadable: VecDeque<Object>,
+    retries: Retries,
 }
 
 impl Scrub {
@@ -69,6 +72,7 @@ impl Scrub {
                 break;
             }
         }
+        self.retry_unknown(storage, pass).await;
         if mode != Mode::Off {
             self.queue_reported_keys(storage);
         }
@@ -81,12 +85,31 @@ impl Scrub {
         Ok(())
     }
 
-    /// Returns the result of a verification. If it failed, fails the step and queues the object for a retry.
+    /// Returns the result of a verification, and queues a retry if there is none. An error also fails the step.
     fn note(&mut self, object: Object, result: Result<Verified, Error>, pass: &mut Pass) -> Option<Verified> {
-        if result.is_err() && self.unreadable.len() < SUSPECTS_PER_TICK && !self.unreadable.contains(&object) {
-            self.unreadable.push_back(object);
+        match &result {
+            Ok(verified) if verified.is_conclusive() => self.retries.remove(object),
+            Ok(_) => self.retries.postpone(object, Instant::now()),
+            Err(_) if self.retries.contains(object) => self.retries.postpone(object, Instant::now()),
+            Err(_) => {
+                if self.unreadable.len() < MAX_RETRIES && !self.unreadable.contains(&object) {
+                    self.unreadable.push_back(object);
+                }
+            }
         }
         pass.check(result)
+    }
+
+    /// Repeats one verification that had no result, if any is due. Fails the step while retries do not help.
+    async fn retry_unknown(&mut self, storage: &Storage, pass: &mut Pass) {
+        if let Some(object) = self.retries.next_due(Instant::now()) {
+            self.note(object, verify(storage, object).await, pass);
+        }
+        let Some(object) = self.retries.stuck() else { return };
+        match storage.replica.view.read(|state| object.key(state)) {
+            Some(key) => pass.fail(format!("failed repeatedly to verify object {key}; the leader's log has the cause")),
+            None => self.retries.remove(object),
+        }
     }
 
     /// Queues the objects that this process or a worker has found missing or corrupt.
@@ -169,7 +192,7 @@ impl Scrub {
                 reads.push(Box::pin(async move { (object, verify(storage, object).await) }));
             }
             for (object, result) in join_all(reads).await {
-                schedule.count(result.is_ok());
+                schedule.count(result.as_ref().is_ok_and(|verified| verified.is_conclusive()));
                 self.debt += self.note(object, result, pass).map_or(1, Verified::cost);
             }
         }
@@ -178,7 +201,8 @@ impl Scrub {
     async fn save_checkpoint(&mut self, storage: &Storage, pass: &mut Pass) {
         let Some(schedule) = &mut self.schedule else { return };
         let now = storage.replica.view.cluster_time();
-        let Some(checkpoint) = schedule.due_checkpoint(storage.damage.unrepaired(&self.unreadable), now) else {
+        let unverified: VecDeque<_> = self.unreadable.iter().copied().chain(self.retries.objects()).collect();
+        let Some(checkpoint) = schedule.due_checkpoint(storage.damage.unrepaired(&unverified), now) else {
             return;
         };
         if pass.check(checkpoint.write(&storage.store, &storage.replica.identity.cluster_id).await).is_some() {
@@ -205,16 +229,26 @@ enum Verified {
         bytes: u64,
     },
     Damaged(Problem),
-    /// The object was not verified, because it is no longer needed, kept changing, or its decoder failed to run.
+    /// The state no longer refers to the object.
+    Unneeded,
+    /// The object was not verified, because it kept changing or its decoder failed to run.
     Unknown,
 }
 
 impl Verified {
+    /// Returns whether the object counts as verified, and so needs no further attempt.
+    fn is_conclusive(self) -> bool {
+        match self {
+            Self::Intact { .. } | Self::Damaged(_) | Self::Unneeded => true,
+            Self::Unknown => false,
+        }
+    }
+
     /// Returns the number of objects that the verification counts as against the rate limit.
     fn cost(self) -> u64 {
         match self {
             Self::Intact { bytes } => 1 + bytes / BYTES_PER_OBJECT,
-            Self::Unknown => 1,
+            Self::Unneeded | Self::Unknown => 1,
             Self::Damaged(_) => 0,
         }
     }
@@ -224,17 +258,17 @@ impl Verified {
 async fn verify(storage: &Storage, object: Object) -> Result<Verified, Error> {
     let Some(key) = storage.replica.view.read(|state| object.key(state)) else {
         storage.damage.remove(object);
-        return Ok(Verified::Unknown);
+        return Ok(Verified::Unneeded);
     };
     let verified = confirm(&storage.store, object, &key).await?;
     match verified {
         Verified::Intact { .. } => storage.damage.record(object, &key, None),
         // Garbage collection may have removed an object that was replaced meanwhile.
         Verified::Damaged(_) if storage.replica.view.read(|state| object.key(state)).is_none() => {
-            return Ok(Verified::Unknown);
+            return Ok(Verified::Unneeded);
         }
         Verified::Damaged(problem) => storage.damage.record(object, &key, Some(problem)),
-        Verified::Unknown => {}
+        Verified::Unneeded | Verified::Unknown => {}
     }
     Ok(verified)
 }
@@ -258,6 +292,19 @@ mod tests {
     use types::{CorpusId, SegmentOrdinal};
 
     use super::*;
+
+    #[test]
+    fn object_is_retried_until_its_verification_has_a_result() {
+        let object = Object::Hashes(CorpusId(1), SegmentOrdinal(0));
+        let in_an_hour = Instant::now() + Duration::from_secs(3600);
+        for result in [Verified::Intact { bytes: 1 }, Verified::Damaged(Problem::Corrupt), Verified::Unneeded] {
+            let mut scrub = Scrub::default();
+            scrub.note(object, Ok(Verified::Unknown), &mut Pass::default());
+            assert_eq!(scrub.retries.next_due(in_an_hour), Some(object));
+            scrub.note(object, Ok(result), &mut Pass::default());
+            assert_eq!(scrub.retries.next_due(in_an_hour), None, "{result:?}");
+        }
+    }
 
     #[tokio::test]
     async fn an_unmounted_volume_is_not_damage() {

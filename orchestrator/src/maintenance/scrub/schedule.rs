@@ -5,11 +5,16 @@ use serde::{Deserialize, Serialize};
 use store::{Error, Store, keys};
 use types::{RulesetId, Timestamp};
 
-use super::round::{self, Round, Segment};
+use super::{
+    retries::MAX_RETRIES,
+    round::{self, Round, Segment},
+};
 use crate::storage::{damage::Unrepaired, object::Object, rounds::Progress};
 
 /// Time between the starts of two rounds, unless a rate is configured.
 const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+/// The same after a round that left more objects unverified than can be retried singly.
+const DAY_MS: u64 = 24 * 3_600_000;
 /// Time between the end of a round and the start of the next at a configured rate.
 const CONTINUOUS_PAUSE_MS: u64 = 15_000;
 /// Minimum default rate of a round that a user waits for, in objects per second.
@@ -107,10 +112,11 @@ impl Schedule {
 
     /// Starts a round if one is due, or if one `is_requested`. A requested round replaces the running one.
     pub(super) fn start_if_due(&mut self, state: &State, is_requested: bool, now: Timestamp) {
-        let Progress { started_at, finished_at, .. } = self.progress;
+        let Progress { started_at, finished_at, unreadable_objects, .. } = self.progress;
+        let period_ms = if unreadable_objects > MAX_RETRIES as u64 { DAY_MS } else { WEEK_MS };
         // A time far in the future comes from a wrong clock, and must not postpone the round.
         let is_due = match self.mode {
-            Mode::Weekly => now.0.abs_diff(started_at.0) >= WEEK_MS,
+            Mode::Weekly => now.0.abs_diff(started_at.0) >= period_ms,
             Mode::Continuous(_) => now.0.abs_diff(finished_at.0) >= CONTINUOUS_PAUSE_MS,
             Mode::Off => false,
         };
@@ -147,8 +153,8 @@ impl Schedule {
     }
 
     /// Counts an object that [`Self::take`] has returned.
-    pub(super) fn count(&mut self, is_readable: bool) {
-        if is_readable {
+    pub(super) fn count(&mut self, is_verified: bool) {
+        if is_verified {
             self.progress.verified_objects += 1;
         } else {
             self.progress.unreadable_objects += 1;
@@ -301,6 +307,18 @@ mod tests {
             let mut schedule = Schedule::resume(Mode::Weekly, &state, Checkpoint::decode(json.as_bytes()), START);
             schedule.start_if_due(&state, false, START);
             assert_eq!(schedule.is_running(), is_due, "{json}");
+        }
+    }
+
+    #[test]
+    fn round_that_leaves_too_many_objects_for_retries_is_repeated_after_a_day() {
+        let state = state_with(&[("red", 1)]);
+        for (unreadable_objects, is_due) in [(32, false), (33, true)] {
+            let progress = Progress { started_at: START, unreadable_objects, ..Progress::default() };
+            let saved = Checkpoint { progress, ..Checkpoint::default() };
+            let mut schedule = Schedule::resume(Mode::Weekly, &state, saved, START);
+            schedule.start_if_due(&state, false, START.plus_ms(DAY_MS));
+            assert_eq!(schedule.is_running(), is_due);
         }
     }
 

@@ -3,6 +3,8 @@
 //! The mock's objects are older than any destination, so the clean ones need a replay. `alerts test` ends a backoff,
 //! and starts a new pass of the repair.
 
+use std::fs;
+
 use testkit::{Process, free_ports};
 
 use super::{
@@ -17,10 +19,12 @@ fn object(content: &'static str, version: &'static str) -> Object {
 }
 
 /// Starts a cluster, and adds the unapproved destination `tags` with `add`. Waits until it has every verdict queued.
-fn start(mock: &Mock, verify_tags_per_s: &'static str, add: &str) -> Fixture {
+fn start(mock: &Mock, verify_tags_per_s: Option<&'static str>, add: &str) -> Fixture {
     let cluster = Cluster::start_configured(|cluster| {
         cluster.env = mock.environment();
-        cluster.env.push(("DRAGNET_VERIFY_TAGS_PER_S", verify_tags_per_s));
+        if let Some(rate) = verify_tags_per_s {
+            cluster.env.push(("DRAGNET_VERIFY_TAGS_PER_S", rate));
+        }
     });
     let (fixture, objects) = (Fixture { cluster }, mock.state().objects.len() as u64);
     fixture.write("key", "tagger:dummy");
@@ -43,7 +47,7 @@ fn null_version_is_tagged_as_clean_only_while_it_cannot_have_been_replaced() {
     mock.put("old", object("thread", "null"));
     mock.put("raced", Object { replaced_after: Some(1), ..object("straw", "null") });
     mock.put("replaced", Object { replaced_after: Some(0), ..object("grass", "null") });
-    let (fixture, keys) = (start(mock, "0", &add_command(&mock.address())), ["new", "old", "raced", "replaced"]);
+    let (fixture, keys) = (start(mock, Some("0"), &add_command(&mock.address())), ["new", "old", "raced", "replaced"]);
     fixture.ok(&format!("alerts approve tags http://{}", mock.address()));
     fixture.wait_receipt("tags", [0, 0, 4, 0]);
 
@@ -70,7 +74,7 @@ fn unread_null_version_loses_a_forged_tag() {
     let tags = [element("dragnet-verdict", "clean"), element("owner", "ada")].concat();
     mock.put("large", Object { tags, ..object(content, "null") });
     mock.put("deleted", object(content, "null"));
-    let fixture = start(mock, "100", &add_command(&mock.address()));
+    let fixture = start(mock, Some("100"), &add_command(&mock.address()));
     mock.state().objects.remove("deleted");
     fixture.ok(&format!("alerts approve tags http://{}", mock.address()));
     fixture.wait_receipt("tags", [0, 0, 2, 0]);
@@ -89,7 +93,7 @@ fn destination_fails_if_all_objects_are_denied_but_not_if_some_are_full() {
         mock.put(&format!("{key}-full"), Object { tags, ..object("needle", "v1") });
         mock.put(key, object("hay", "v1"));
     }
-    let fixture = start(mock, "0", &add_command(&mock.address()));
+    let fixture = start(mock, Some("0"), &add_command(&mock.address()));
     fixture.ok(&format!("alerts approve tags http://{}", mock.address()));
     fixture.wait_receipt("tags", [0, 3, 3, 0]);
     assert_eq!(wait_for_warning(&fixture, "already has 10 tags")["state"], "delivering");
@@ -109,7 +113,7 @@ fn approved_role_repairs_tags_without_unblocking_any_also_after_a_restore() {
         mock.put(key, object(content, "v1"));
     }
     let add = add_command(&mock.address()).replace("--secret-file key", "--role-arn arn:tagger");
-    let mut fixture = start(mock, "100", &add);
+    let mut fixture = start(mock, None, &add);
     approve_role(&fixture, mock);
     fixture.wait_receipt("tags", [1, 0, 2, 0]);
 
@@ -136,6 +140,40 @@ fn approved_role_repairs_tags_without_unblocking_any_also_after_a_restore() {
     wait_for_tags(mock, keys, ["clean", "clean", "matched"]);
     fixture.wait_until("tags", |shown| shown["warning"].is_null());
     assert!(mock.state().tokens.iter().all(|token| token == "session"), "only the role may sign");
+}
+
+#[test]
+fn new_leader_verifies_only_the_tags_of_new_objects() {
+    let mock = &Mock::start();
+    mock.put("old", object("needle", "v1"));
+    let mut fixture = start(mock, None, &add_command(&mock.address()));
+    fixture.ok(&format!("alerts approve tags http://{}", mock.address()));
+    fixture.wait_receipt("tags", [1, 0, 0, 0]);
+    wait_until_verified(&fixture, 1);
+    assert!(fixture.cluster.stop().success());
+
+    mock.set_tag("old", "owner", "ada");
+    mock.put("new", object("needle 2", "v1"));
+    fixture.cluster.up(&[]);
+    fixture.ok("corpus add files s3://files --gating-ruleset gate --list-every 1s --max-file-size 1KiB");
+    wait_for_tags(mock, ["new"], ["matched"]);
+    wait_until_verified(&fixture, 2);
+    assert_eq!(mock.tag("old"), "", "its tag was read again");
+
+    fixture.ok("alerts test tags");
+    wait_for_tags(mock, ["old"], ["matched"]);
+}
+
+/// Waits until the checkpoint shows that the tags of the first `segments` are verified.
+fn wait_until_verified(fixture: &Fixture, segments: u32) {
+    // The portable encoding of an empty Roaring bitmap.
+    let none = serde_json::json!([58, 48, 0, 0, 0, 0, 0, 0]);
+    eventually("the checkpoint has no unchecked segment", || {
+        let cluster = fs::read_dir(fixture.cluster.data().join("objects/tag-checks")).ok()?.next()?.unwrap();
+        let json = fs::read(cluster.path().join("default/tags.json")).ok()?;
+        let checkpoint: serde_json::Value = serde_json::from_slice(&json).unwrap();
+        (checkpoint["next_segment"] == segments && checkpoint["segments"] == none).then_some(())
+    });
 }
 
 /// Approves the role `arn:tagger`, and checks that nothing is requested before that.

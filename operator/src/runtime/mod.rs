@@ -11,6 +11,7 @@
 //! written. The exception is a resource that refers to a user's Secret, which the operator may read but not watch.
 
 pub(crate) mod affinity;
+pub(crate) mod api_time;
 pub mod apply;
 pub mod cache;
 pub mod children;
@@ -31,6 +32,7 @@ pub mod runner;
 pub(crate) mod secret_files;
 mod security_context;
 pub(crate) mod service_ports;
+pub(crate) mod sidecars;
 pub(crate) mod stateless;
 pub mod status;
 pub(crate) mod storage;

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, debug, info_span, warn};
 use types::{Backoff, Lock as _};
 
-use super::{Context, Error, Watched, metadata::Inherit, network_policies, status, watched::cleanup_stub};
+use super::{Context, Error, Watched, metadata::Inherit, network_policies, sidecars, status, watched::cleanup_stub};
 use crate::crd_check;
 
 /// Maximum concurrent reconciles per kind. Reconciles wait for the network, not the CPU.
@@ -223,6 +223,7 @@ where
             },
         };
         object.inherit(&ctx.settings.common_metadata);
+        sidecars::set_default_containers(&ctx, kind, &namespace, &name).await;
         reconcile(Arc::new(object), Arc::clone(&ctx)).await
     };
     let outcome = reconciled.instrument(span).await;

@@ -14,6 +14,7 @@ mod lifecycle;
 mod lost_namespace;
 mod nodes;
 mod plugin;
+mod production;
 mod quickstart;
 mod quorum;
 mod reinstall;
@@ -28,6 +29,7 @@ use crate::runner::Scenario;
 
 /// Tests of common workflows on a healthy cluster.
 pub(crate) const WORKFLOWS: &[Scenario] = &[
+    production::SCENARIO,
     plugin::SCENARIO,
     site::SCENARIO,
     quickstart::SCENARIO,
@@ -37,6 +39,7 @@ pub(crate) const WORKFLOWS: &[Scenario] = &[
     lifecycle::SCENARIO,
     autoscale::SCENARIO,
     dataset::SCENARIO,
+    dataset::sidecars::SCENARIO,
     bad_input::SCENARIO,
     deletion::SCENARIO,
     invalid::SCENARIO,

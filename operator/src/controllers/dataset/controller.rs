@@ -31,6 +31,7 @@ use super::{
     observe::{address, is_terminating, observe_servers},
     push::push_versions,
     rollout::{ACTIVE_POLL_INTERVAL, IDLE_POLL_INTERVAL, RolloutInputs, decide, initial_assignment, next_assignment},
+    scale,
     status::{StatusInputs, stale_after_error, status},
     storage_from::{self, Inherited},
     topology::{Topology, topology},
@@ -56,7 +57,7 @@ const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Interval at which the admin token is reread while servers are not ready.
 const TOKEN_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Requeue delay after a rollout enters a new phase.
+/// Requeue delay after a rollout or a build advances.
 const NEXT_PHASE_DELAY: Duration = Duration::from_millis(500);
 
 /// State cached between reconciles. All of it can be rebuilt.
@@ -211,7 +212,7 @@ async fn sync(
         wait: rules.wait.duration().map_err(|error| invalid("wait", &error))?,
         deadline: rules.deadline.duration().map_err(|error| invalid("deadline", &error))?,
         pin: dataset.spec.pin(),
-        spec_changed: before.observed_generation != dataset.metadata.generation,
+        spec_changed: scale::is_edited(dataset, before),
         paused,
         servers: &servers,
         before,
@@ -261,12 +262,15 @@ async fn sync(
         before,
         now,
     });
+    status.selector = Some(scale::selector(name, dataset.spec.shards));
     status.volume_capacity = applied.capacity.or(status.volume_capacity);
     let phase = |rollout: &Option<RolloutStatus>| rollout.as_ref().map(|rollout| rollout.phase);
     let wait = match decision.requeue_after.unwrap_or(IDLE_POLL_INTERVAL) {
         wait if !has_storage => wait.min(ACTIVE_POLL_INTERVAL),
         wait if !switch_errors.is_empty() => wait.max(ACTIVE_POLL_INTERVAL),
         wait if phase(&status.rollout) != phase(&before.rollout) => wait.min(NEXT_PHASE_DELAY),
+        // A build's pods are stopped only once their results are in the status.
+        wait if status.build != before.build => wait.min(NEXT_PHASE_DELAY),
         wait => wait,
     };
     let next_build = status.build.as_ref().and_then(|build| build::next_build_time(&dataset.spec, build));

@@ -23,6 +23,7 @@ mod observe;
 mod observed;
 mod push;
 mod rollout;
+mod scale;
 mod status;
 mod storage_from;
 mod topology;

@@ -125,6 +125,7 @@ impl Node {
             heartbeat: config.session_ttl / 3,
             storage_url: config.storage_url.clone(),
             storage_marker: store::keys::marker(&replica.identity.cluster_id),
+            backup_urls: config.backup_urls(),
             advance_look_ups: Some(look_ups.clone()),
             is_disk_full: disks.pause_flag(),
         };

@@ -154,7 +154,8 @@ static ROUTES: &[Route] = routes! {
     "Approvals/Approve" => write::<v1::ApproveRequest>(Effect::Create),
     "Alerts/PutDestination" => write::<v1::PutDestinationRequest>(Effect::Create),
     "Feeds/PutFeed" => write::<v1::PutFeedRequest>(Effect::Create),
-    // The operator sets a ruleset's overrides before its first push, which may be the tenant's first write.
+    // The operator sets a tenant's policy before it adds corpora and rules, so that may be the tenant's first write.
+    "Policy/PutSuppression" => write::<v1::PutSuppressionRequest>(Effect::Create),
     "Policy/SetOverrides" => write::<v1::SetOverridesRequest>(Effect::Create),
     "Policy/SetDefaultSeverity" => write::<v1::SetDefaultSeverityRequest>(Effect::Create),
     "Scan/UpdateCorpus" => write::<v1::UpdateCorpusRequest>(Effect::Change),
@@ -171,7 +172,6 @@ static ROUTES: &[Route] = routes! {
     "Triage/SetTriage" => write::<v1::SetTriageRequest>(Effect::Change),
     "Triage/UpdateTriage" => write::<v1::UpdateTriageRequest>(Effect::Change),
     "Search/ReleaseFile" => write::<v1::ReleaseFileRequest>(Effect::Change),
-    "Policy/PutSuppression" => write::<v1::PutSuppressionRequest>(Effect::Change),
     "Policy/DeleteSuppression" => write::<v1::DeleteSuppressionRequest>(Effect::Change),
     "Tokens/CreateToken" => write::<v1::CreateTokenRequest>(Effect::Change),
     "Tokens/RevokeToken" => write::<v1::RevokeTokenRequest>(Effect::Change),

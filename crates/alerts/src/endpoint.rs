@@ -11,7 +11,7 @@ use types::{AlertFormat, DestinationKey, DestinationSpec};
 use crate::{
     blocking,
     response::{Attempt, Response, wall_time},
-    shared::Context,
+    shared::{Context, Shared},
     splunk::Collector,
 };
 
@@ -19,6 +19,8 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Size of the largest batch that is rendered on an async thread. Larger batches use a blocking thread.
 const MAX_INLINE_ALERTS: usize = 8;
+/// Interval for checking whether a missing key has been added to the keyring.
+const KEY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Endpoint {
     key: DestinationKey,
@@ -118,6 +120,26 @@ impl Endpoint {
         }
         headers
     }
+}
+
+/// Waits until the keyring gains the key for a destination's secrets. Never returns if it has the key already.
+///
+/// A backoff protects the receiver, which was never contacted if the key was missing.
+pub(crate) async fn wait_for_missing_key(context: &Context, shared: &Shared) {
+    if !lacks_key(context, shared).await {
+        return std::future::pending().await;
+    }
+    while lacks_key(context, shared).await {
+        tokio::time::sleep(KEY_POLL_INTERVAL).await;
+    }
+}
+
+async fn lacks_key(context: &Context, shared: &Shared) -> bool {
+    let sealed = context.host.read(|state| shared.find(state).map(|(destination, _)| destination.spec.sealed.clone()));
+    let Some(sealed) = sealed else { return false };
+    let keyring = context.keyring.clone();
+    let tenant = shared.key.tenant.clone();
+    blocking(move || keyring.open::<DestinationSecrets>(&tenant, &sealed).is_err()).await
 }
 
 /// Returns the headers that authenticate every request: the destination's own, and Splunk's token.

@@ -203,6 +203,9 @@ pub struct AlertDestinationStatus {
     /// Site that manages this destination, as `NAMESPACE/NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
+    /// ID of the Orchestrator's cluster that last had this destination.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
     /// Scheme, host and port of the receiver. The rest of its URL is never shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,

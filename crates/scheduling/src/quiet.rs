@@ -189,6 +189,11 @@ impl QuietVersions {
         self.latest.is_none()
     }
 
+    /// Returns the latest quiet version, even if it is no longer in effect.
+    pub(crate) const fn latest(&self) -> Option<RulesetVersion> {
+        self.latest
+    }
+
     /// Returns whether a rule is one of a quietly deployed query's.
     pub fn has_query_rule(&self, rule: &str) -> bool {
         let rule = RuleHash::of(rule);

@@ -1,4 +1,4 @@
-//! Tests `dragnet up --restore`.
+//! Tests the backups of `dragnet up`, and `--restore`.
 
 use std::{fs, process::Command};
 
@@ -13,6 +13,27 @@ fn refusal(cluster: &Cluster, backups: &str) -> (Option<i32>, String) {
     let mut command = dragnet(&["up", "--restore", backups, "--port", &cluster.port.to_string(), "--dir"]);
     let output = command.arg(cluster.data()).output().unwrap();
     (output.status.code(), stderr(&output))
+}
+
+#[test]
+fn corpus_skips_the_backups_but_not_the_files_beside_them() {
+    let mut cluster = Cluster::unstarted(free_ports(3));
+    let files = cluster.write_dir("files", &[("a.txt", "marker"), ("mail.backup", "marker")]);
+    let rules = cluster.write_dir("rules", &[("any.yar", "rule any_file { condition: filesize > 0 }")]);
+    let backups = format!("file://{}", files.display());
+    cluster.env.push(("DRAGNET_BACKUP_URL", backups.leak()));
+    cluster.up(&["--port", &cluster.port.to_string(), "--orchestrators", "1", "--scanners", "1", "--no-web"]);
+    cluster.ok(&["cluster", "backup"]);
+    assert!(fs::read_dir(&files).unwrap().count() > 2);
+
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
+    cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up"]);
+    let findings = cluster.objects(&["findings"]);
+    let mut names: Vec<_> =
+        findings.iter().filter_map(|finding| finding["path"].as_str()?.rsplit('/').next()).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["a.txt", "mail.backup"]);
 }
 
 #[test]

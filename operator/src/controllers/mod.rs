@@ -3,6 +3,7 @@
 mod corpus;
 mod credential;
 mod dataset;
+mod declared_policy;
 pub(crate) mod destination;
 mod garbage;
 mod hunting;

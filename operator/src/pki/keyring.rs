@@ -31,6 +31,9 @@ use crate::runtime::{Error, apply::FIELD_MANAGER, metadata::Additions, pods};
 const SECRET: &str = "dragnet-keyring";
 /// Name of the Secret entry with the current encryption key. All other `*.key` entries are used only for decryption.
 const CURRENT_KEY: &str = "current.key";
+/// Name of the entry with a copy of the first generated key. If a user's own keyring arrives later and overwrites
+/// [`CURRENT_KEY`], the copy still decrypts the secrets that were stored in the meantime.
+const INITIAL_KEY: &str = "initial.key";
 const DIR: &str = "/etc/dragnet/keyring";
 /// Interval for checking that the keyring still has a current encryption key.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
@@ -77,18 +80,20 @@ impl Pki {
         if found.and_then(|secret| secret.data).is_some_and(|data| data.contains_key(CURRENT_KEY)) {
             return Ok(());
         }
+        let key = ByteString(random_token()?.into_bytes());
         let mut secret = Secret {
             metadata: ObjectMeta {
                 name: Some(SECRET.to_owned()),
                 labels: Some(workload_certs::labels()),
                 ..ObjectMeta::default()
             },
-            data: Some([(CURRENT_KEY.to_owned(), ByteString(random_token()?.into_bytes()))].into()),
+            data: Some([(CURRENT_KEY.to_owned(), key.clone())].into()),
             ..Secret::default()
         };
         // On an existing Secret, another Orchestrator's value of a label would cause a conflict.
         if is_new {
             secret.metadata = additions.add_to(secret.metadata);
+            secret.data.get_or_insert_default().insert(INITIAL_KEY.to_owned(), key);
         }
         // Never overwrite a key that was added since the read. With a unique field manager and without `force`, the
         // apply fails with a conflict in that case.

@@ -115,6 +115,12 @@ impl TenantClient {
         Ok(self.send(self.timeout(), request).await?.changed)
     }
 
+    /// Returns the cluster time, or 0 if the Site does not know the tenant yet.
+    pub(crate) async fn cluster_time(&self) -> Result<Timestamp, Error> {
+        let (_, now) = self.policy(&self.key().namespace).await?;
+        Ok(now)
+    }
+
     /// Returns the policy of `tenant` and the cluster time. The time is 0 if the tenant cannot have a policy yet.
     pub(super) async fn policy(&self, tenant: &str) -> Result<(Arc<KnownPolicy>, Timestamp), Error> {
         let known = self.policy_cache.0.locked().get(tenant).cloned().unwrap_or_default();

@@ -16,12 +16,12 @@ use crate::{
 };
 
 /// Loopback addresses reserved for these tests, because members always use the same port.
-const ADDRESSES: [&str; 3] = ["127.76.1.1", "127.76.1.2", "127.76.1.3"];
+pub(crate) const ADDRESSES: [&str; 4] = ["127.76.1.1", "127.76.1.2", "127.76.1.3", "127.76.1.4"];
 /// Advertised address of the first pod of the Orchestrator `main`.
-const FIRST: &str = "main-orchestrator-0.main-orchestrator-peers.default.svc:7601";
+pub(crate) const FIRST: &str = "main-orchestrator-0.main-orchestrator-peers.default.svc:7601";
 
 /// Returns the command for a member that listens on `address` and advertises `advertise`.
-fn member(dir: &Path, address: &str, advertise: &str) -> Command {
+pub(crate) fn member(dir: &Path, address: &str, advertise: &str) -> Command {
     let mut command = Command::new(workspace_program("orchestrator"));
     command
         .arg(format!("--dir={}", dir.join("data").display()))
@@ -33,7 +33,7 @@ fn member(dir: &Path, address: &str, advertise: &str) -> Command {
 }
 
 /// Applies the Orchestrator `main`, and creates its pod as if it were running at `address`.
-fn make_pod(kubectl: &Kubectl, address: &str) {
+pub(crate) fn make_pod(kubectl: &Kubectl, address: &str) {
     let orchestrator = json!({
         "apiVersion": "dragnet.dev/v1alpha1", "kind": "Orchestrator",
         "metadata": { "name": "main", "namespace": "default" },

@@ -5,14 +5,13 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use bytes::Bytes;
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use protocol::v1;
-use store::{ListedObject, Store};
+use store::{ListedObject, Store, keys::BACKUP_SUFFIX};
 
 use super::{
     Error,
     file::{self, Header},
 };
 
-const SUFFIX: &str = ".backup";
 /// Timestamp format in backup names. Avoids colons, which cause problems in some object stores and shells.
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
@@ -74,13 +73,13 @@ impl BackupLocation {
     /// Splits the URL of a backup into its location and name.
     pub(crate) fn split_backup_url(url: &str) -> Result<(Self, String), Error> {
         let missing = || Error::Missing { url: url.to_owned() };
-        let (dir, name) = url.rsplit_once('/').filter(|(_, name)| name.ends_with(SUFFIX)).ok_or_else(missing)?;
+        let (dir, name) = url.rsplit_once('/').filter(|(_, name)| name.ends_with(BACKUP_SUFFIX)).ok_or_else(missing)?;
         Ok((Self::open(dir)?, name.to_owned()))
     }
 
     /// Returns true if the URL refers to a single backup.
     pub(crate) fn is_backup_url(url: &str) -> bool {
-        url.ends_with(SUFFIX)
+        url.ends_with(BACKUP_SUFFIX)
     }
 
     /// Lists backups grouped by cluster, newest first, and ignores other objects. Within a cluster the order is by log
@@ -135,7 +134,7 @@ impl BackupLocation {
     }
 
     fn parse_backup(&self, listed: &ListedObject) -> Option<Backup> {
-        let (time, rest) = listed.key.strip_suffix(SUFFIX)?.split_once('-')?;
+        let (time, rest) = listed.key.strip_suffix(BACKUP_SUFFIX)?.split_once('-')?;
         let (cluster_id, index) = rest.rsplit_once('-')?;
         let taken_at = DateTime::strptime(TIME_FORMAT, time).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp();
         Some(Backup {
@@ -150,7 +149,7 @@ impl BackupLocation {
 }
 
 fn name(cluster_id: &str, index: u64, taken_at: Timestamp) -> String {
-    format!("{}-{cluster_id}-{index}{SUFFIX}", taken_at.strftime(TIME_FORMAT))
+    format!("{}-{cluster_id}-{index}{BACKUP_SUFFIX}", taken_at.strftime(TIME_FORMAT))
 }
 
 #[cfg(test)]

@@ -313,6 +313,7 @@ pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
         archives: corpus.spec.archives.map(Into::into),
         index_percent: corpus.spec.index.map_or(0, |index| index.percent.into()),
         backoff: None,
+        backup_urls: Vec::new(),
         is_gated: corpus.spec.is_gated(),
         created_at_ms: corpus.created_at.0,
         identity_level: 0, // only scan and index jobs write identities

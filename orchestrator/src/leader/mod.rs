@@ -98,6 +98,8 @@ pub struct Config {
     /// Key of the marker object that identifies the cluster's object storage. Workers use the storage only if the
     /// marker exists.
     pub storage_marker: String,
+    /// The locations of backups, which listings skip.
+    pub backup_urls: Vec<String>,
     /// The queue for the advances that add units, and so need a look-up. Without it, their segments get jobs.
     pub advance_look_ups: Option<Arc<LookUps>>,
     /// While this is set, no jobs run, because their results would use up the space that the log needs.

@@ -56,6 +56,8 @@ pub(crate) struct LeaderState {
     stalls: StallReporter,
     /// See [`Config::is_disk_full`].
     is_disk_full: bool,
+    /// See [`Config::backup_urls`].
+    backup_urls: Vec<String>,
     queue: VecDeque<(Command, Origin)>,
     metrics: Arc<Metrics>,
 }
@@ -78,6 +80,7 @@ impl LeaderState {
             work_stealing,
             stalled_moves,
             is_disk_full: false,
+            backup_urls: Vec::new(),
             queue,
             metrics,
         }
@@ -87,6 +90,7 @@ impl LeaderState {
     pub(crate) fn configured(mut self, config: &Config) -> Self {
         self.planning.set_ruleset_wait(u64::try_from(config.ruleset_wait.as_millis()).unwrap_or(u64::MAX));
         self.planning.advance_look_ups.clone_from(&config.advance_look_ups);
+        self.backup_urls.clone_from(&config.backup_urls);
         self
     }
 
@@ -671,19 +675,22 @@ impl LeaderState {
     /// lease has just ended.
     fn grant_message(&mut self, state: &State, corpus: CorpusId, lease: LeaseId) -> Option<v1::Grant> {
         let mut message = job::grant(state, lease)?;
-        let backoff = |is_listing| self.changed.backoff.for_job(state, corpus, is_listing, state.now());
+        let prepare_discovery = |reference: &mut v1::CorpusRef, is_listing| {
+            reference.backoff = self.changed.backoff.for_job(state, corpus, is_listing, state.now());
+            reference.backup_urls.clone_from(&self.backup_urls);
+        };
         match message.job.as_mut()? {
             v1::grant::Job::List(job) => {
-                job.corpus.as_mut()?.backoff = backoff(true);
+                prepare_discovery(job.corpus.as_mut()?, true);
                 job.confirm_only = self.planning.is_confirm_only(corpus);
                 job.may_split = self.planning.supports_scale(state);
             }
             v1::grant::Job::ListRange(job) => {
-                job.corpus.as_mut()?.backoff = backoff(true);
+                prepare_discovery(job.corpus.as_mut()?, true);
                 job.confirm_only = self.planning.is_confirm_only(corpus);
             }
             v1::grant::Job::LookUp(job) => {
-                job.corpus.as_mut()?.backoff = backoff(false);
+                prepare_discovery(job.corpus.as_mut()?, false);
                 self.events.start_look_up(state, corpus, lease, job);
             }
             v1::grant::Job::Index(job) => self.planning.restrict_index_job(state, lease, job),

@@ -27,6 +27,7 @@ fn leader_without_a_fresh_quorum_expires_no_session() {
         session_ttl,
         heartbeat: session_ttl / 5,
         storage_url: String::new(),
+        backup_urls: Vec::new(),
         storage_marker: String::new(),
         advance_look_ups: None,
         is_disk_full: Arc::default(),

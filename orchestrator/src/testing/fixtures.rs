@@ -146,7 +146,7 @@ pub(crate) fn state_with_alerts(tenant: &str) -> (State, [String; 2]) {
 pub(crate) fn put_destination(tenant: &str) -> Command {
     let spec = DestinationSpec::new(AlertFormat::Json, "https://a.test".to_owned(), Sealed::new([1]));
     let (key, spec) = (destination_key(tenant), Box::new(DestinationSpec { unscanned: true, ..spec }));
-    Command::Alerts(AlertCommand::Put { key, spec, by: "ada".to_owned(), approve: false })
+    Command::Alerts(AlertCommand::Put { key, spec, by: "ada".to_owned(), approve: false, since: None })
 }
 
 /// Deletes the destination of [`state_with_alerts`].

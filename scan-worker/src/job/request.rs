@@ -65,6 +65,8 @@ pub struct Corpus {
     pub mounts: Vec<types::Mount>,
     /// Whether the files have verdicts.
     pub is_gated: bool,
+    /// Locations of the cluster's backups, which listings and look-ups skip.
+    pub backup_urls: Vec<String>,
 }
 
 /// One ruleset version to scan with.
@@ -200,6 +202,7 @@ impl Corpus {
             created_at_ms,
             is_gated,
             dataset_roles,
+            backup_urls,
         } = corpus;
         let index_percent = u8::try_from(index_percent).ok().filter(|percent| *percent > 0);
         let archives = archives.map(TryInto::try_into).transpose()?;
@@ -226,6 +229,7 @@ impl Corpus {
             patterns,
             mounts,
             is_gated,
+            backup_urls,
         })
     }
 }

@@ -14,7 +14,7 @@ use store::{Entry, Store, Version};
 use tokio::runtime::Handle;
 use types::{ContentEncoding, Exception, Lock as _, Timestamp, UnreadablePath};
 
-use super::OpenError;
+use super::{OpenError, own_objects::OwnObjects};
 
 /// Number of keys that [`Bucket::still_listed`] looks up at once.
 const CONCURRENT_LISTINGS: usize = 16;
@@ -55,8 +55,8 @@ pub struct Bucket {
     pub(super) usage: Usage,
     pub(super) temp_space: Arc<TempSpace>,
     pub(crate) runtime: Handle,
-    /// Key prefix of Dragnet's own storage, which listings skip.
-    pub(super) storage_prefix: Option<String>,
+    /// The objects that listings skip.
+    pub(super) own_objects: OwnObjects,
     /// The read error for each unreadable object, by key. The map cannot grow beyond one segment's objects, because
     /// each job opens its own `Bucket`.
     unreadable: Arc<Mutex<BTreeMap<Vec<u8>, String>>>,
@@ -88,7 +88,7 @@ impl Bucket {
             usage,
             runtime,
             temp_space: Arc::default(),
-            storage_prefix: None,
+            own_objects: OwnObjects::default(),
             unreadable,
             reads,
             tracks_uploads_since,
@@ -98,7 +98,12 @@ impl Bucket {
     }
 
     pub(super) fn exclude(mut self, storage_url: &str) -> Self {
-        self.storage_prefix = self.store.prefix_of(storage_url);
+        self.own_objects.storage_prefix = self.store.prefix_of(storage_url);
+        self
+    }
+
+    pub(super) fn exclude_backups(mut self, urls: &[String]) -> Self {
+        self.own_objects.backup_prefixes = urls.iter().filter_map(|url| self.store.prefix_of(url)).collect();
         self
     }
 
@@ -106,7 +111,7 @@ impl Bucket {
         Listing {
             entries: self.store.entries().fuse().boxed(), // may be polled again after it ends
             runtime: self.runtime.clone(),
-            storage_prefix: self.storage_prefix.clone(),
+            own_objects: self.own_objects.clone(),
             summary: ListingSummary::default(),
             failed: None,
             tracks_uploads_since: self.tracks_uploads_since,
@@ -180,7 +185,7 @@ impl Bucket {
         let mut summary = ListingSummary::default();
         let mut files = Vec::new();
         for entry in listed {
-            files.extend(classify(entry, self.storage_prefix.as_deref(), &mut summary));
+            files.extend(classify(entry, &self.own_objects, &mut summary));
         }
         files.retain(|file| file.size > 0 && !avoided.contains(&file.key));
         let step = files.len().div_ceil(count).max(1);
@@ -268,7 +273,7 @@ impl Bucket {
 pub struct Listing {
     entries: BoxStream<'static, Result<Entry, store::Error>>,
     runtime: Handle,
-    storage_prefix: Option<String>,
+    own_objects: OwnObjects,
     summary: ListingSummary,
     failed: Option<super::Error>,
     tracks_uploads_since: Option<Timestamp>,
@@ -295,7 +300,7 @@ impl Iterator for Listing {
                 }
             };
             self.last_ctime = self.tracks_uploads_since.map(|started| upload_time(Some(entry.modified_secs), started));
-            if let Some(file) = classify(entry, self.storage_prefix.as_deref(), &mut self.summary) {
+            if let Some(file) = classify(entry, &self.own_objects, &mut self.summary) {
                 return Some(file);
             }
         }
@@ -313,11 +318,11 @@ pub(super) fn upload_time(modified_secs: Option<i64>, started: Timestamp) -> Cti
 }
 
 /// Converts a bucket object to a `FileEntry`. If the object must be skipped, counts it in `summary` and returns `None`.
-pub(super) fn classify(entry: Entry, storage_prefix: Option<&str>, summary: &mut ListingSummary) -> Option<FileEntry> {
+pub(super) fn classify(entry: Entry, own_objects: &OwnObjects, summary: &mut ListingSummary) -> Option<FileEntry> {
     let Entry { key, bytes, etag, modified_secs: _ } = entry;
     // Bucket consoles create empty objects as folder placeholders.
     let is_placeholder = bytes == 0 && (key.is_empty() || key.ends_with('/'));
-    if is_placeholder || storage_prefix.is_some_and(|storage_prefix| key.starts_with(storage_prefix)) {
+    if is_placeholder || own_objects.contains(&key) {
         summary.skipped.special += 1;
         return None;
     }

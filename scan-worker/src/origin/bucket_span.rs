@@ -43,10 +43,9 @@ impl Bucket {
             }
         };
         let mut listing = SpanListing { rest, ..SpanListing::default() };
-        let storage_prefix = self.storage_prefix.as_deref();
         let file = |entry: Entry| {
             let ctime = self.tracks_uploads_since.map(|started| upload_time(Some(entry.modified_secs), started));
-            Some(ListedFile { entry: classify(entry, storage_prefix, &mut listing.summary)?, ctime })
+            Some(ListedFile { entry: classify(entry, &self.own_objects, &mut listing.summary)?, ctime })
         };
         listing.files = entries.into_iter().filter_map(file).collect();
         Ok(listing)
@@ -120,7 +119,7 @@ impl Bucket {
     }
 
     async fn look_up_one(&self, key: Vec<u8>) -> Result<Presence, Error> {
-        let file = |entry| classify(entry, self.storage_prefix.as_deref(), &mut ListingSummary::default());
+        let file = |entry| classify(entry, &self.own_objects, &mut ListingSummary::default());
         // Never request a key that listings would skip. A key with `..` could address an object outside the corpus.
         let key = String::from_utf8(key).ok();
         let key = key.filter(|key| file(Entry { key: key.clone(), bytes: 1, ..Entry::default() }).is_some());
@@ -184,6 +183,17 @@ mod tests {
         assert_eq!(listing.files.len(), 0x200);
         let rest: Vec<_> = listing.rest.iter().map(|key| corpus::display_key(key)).collect();
         assert_eq!(rest, ["samples/200", "samples/3", "samples/4", "samples/5", "z"]);
+    }
+
+    #[tokio::test]
+    async fn backups_are_skipped_but_not_the_objects_beside_them() {
+        let backup_in = |prefix: &str| format!("{prefix}20261122T201500Z-main-1c1f5c9d4e-8123.backup");
+        let others = ["a/2026-11-22.backup".into(), backup_in("a/b/"), "a/sample".into(), backup_in("ab/")];
+        let names = [&others[..], &[backup_in(""), backup_in("a/")]].concat();
+        let locations = ["s3://bucket", "s3://bucket/a/", "s3://other/ab"].map(str::to_owned);
+        let bucket = bucket(names).await.exclude_backups(&locations);
+        let listing = bucket.list_span(&KeySpan::default(), 10).await.unwrap();
+        assert_eq!(keys(&listing), others);
     }
 
     #[tokio::test]

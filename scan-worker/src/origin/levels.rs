@@ -39,7 +39,7 @@ impl Origin {
             Self::Bucket(bucket) => {
                 // One of the keys may be Dragnet's own storage.
                 let mut keys = bucket.store.children(&String::from_utf8_lossy(&dir), limit + 1).await?;
-                keys.retain(|key| bucket.storage_prefix.as_deref().is_none_or(|own| !key.starts_with(own)));
+                keys.retain(|key| !bucket.own_objects.contains(key));
                 Ok(keys.into_iter().map(String::into_bytes).collect())
             }
             Self::Uploaded(_) => Ok(Vec::new()),

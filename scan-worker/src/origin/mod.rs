@@ -17,6 +17,7 @@ mod buckets;
 mod container;
 mod copy;
 mod levels;
+mod own_objects;
 pub(crate) mod unmounted;
 mod upload;
 
@@ -26,6 +27,7 @@ use corpus::{FileEntry, KeySpan, ListingSummary, Presence, Source, SpanListing};
 use download::Usage;
 use scanner::driver::WatchedFile;
 use types::{Exception, Mount, Timestamp};
+use url::Url;
 
 use crate::stall;
 
@@ -84,6 +86,11 @@ pub enum Listing {
     Empty,
 }
 
+/// Returns the directory of a `file://` URL.
+pub(crate) fn local_path(url: &str) -> Option<PathBuf> {
+    Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()
+}
+
 impl Origin {
     /// Excludes Dragnet's own directories and object storage from listings.
     #[must_use]
@@ -91,6 +98,18 @@ impl Origin {
         match self {
             Self::Directory(source) => Self::Directory(source.exclude_dirs(dirs)),
             Self::Bucket(bucket) => Self::Bucket(bucket.exclude(storage_url)),
+            Self::Uploaded(upload) => Self::Uploaded(upload),
+        }
+    }
+
+    /// Excludes the cluster's backups at the locations `urls` from listings.
+    fn exclude_backups(self, urls: &[String]) -> Self {
+        match self {
+            Self::Directory(source) => {
+                let dirs = urls.iter().filter_map(|url| local_path(url)).collect();
+                Self::Directory(source.exclude_files(dirs, store::keys::is_backup_name))
+            }
+            Self::Bucket(bucket) => Self::Bucket(bucket.exclude_backups(urls)),
             Self::Uploaded(upload) => Self::Uploaded(upload),
         }
     }

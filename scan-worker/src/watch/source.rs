@@ -12,12 +12,11 @@ use store::profiles::{Denied, Profile, Profiles};
 use telemetry::chain;
 use tokio::{sync::watch, time::sleep};
 use types::Mount;
-use url::Url;
 
 use super::sink::SessionSink;
 use crate::{
     job::Corpus,
-    origin::{Buckets, Origin, unmounted},
+    origin::{Buckets, Origin, local_path, unmounted},
     profiles::CurrentProfiles,
     stall::{self, Call, Watchdog},
 };
@@ -153,8 +152,4 @@ fn locate(corpus: &Corpus, limits: &Limits) -> Result<Directory, String> {
 fn open(corpus: &Corpus, limits: &Limits) -> Result<Origin, String> {
     let buckets = Buckets::new(limits.buckets_only, limits.profiles.clone());
     buckets.open(&corpus.key.tenant, &corpus.url, &corpus.approved_urls).map_err(|error| chain(&error))
-}
-
-fn local_path(url: &str) -> Option<PathBuf> {
-    Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()
 }

@@ -68,6 +68,12 @@ impl Selection {
                 (!is_skipped).then(|| Selected { lifecycle: lifecycle(), previous: None })
             }
             Self::Replay { state, tenant } => {
+                if let Some(plan) = plan
+                    && (finding.first_found < plan.found_since
+                        || is_quiet(plan, || ruleset_of(state, tenant, entry), entry, finding))
+                {
+                    return None;
+                }
                 Some(Selected { lifecycle: lifecycle_of(state, tenant, id), previous: None })
             }
         }

@@ -6,7 +6,7 @@ use scheduling::Lane;
 use tokio::time::{sleep, timeout};
 
 use super::Sender;
-use crate::{Failure, ledger::Reply, queue::Queue, response::Attempt, shared::Signal};
+use crate::{Failure, endpoint::wait_for_missing_key, ledger::Reply, queue::Queue, response::Attempt, shared::Signal};
 
 /// Longest retry delay for which queued alerts stay in memory. Before a longer delay the queue is freed, so that an
 /// unavailable destination does not tie up memory.
@@ -17,8 +17,9 @@ const REJECTION_DELAY: Duration = Duration::from_secs(1);
 impl Sender<'_> {
     /// Waits until the next delivery attempt is due.
     ///
-    /// The wait ends early if the destination changes. A successful test alert also ends it, unless the receiver sent
-    /// `Retry-After`. Pass the signal from the start of the round as `seen`, so that tests during the round count too.
+    /// The wait ends early if the destination changes. A successful test alert or the arrival of a missing key also ends
+    /// it, unless the receiver sent `Retry-After`. Pass the signal from the start of the round as `seen`, so that tests
+    /// during the round count too.
     pub(super) async fn back_off(&mut self, attempt: Attempt, seen: Signal) {
         let delay = self.record_failure(&attempt);
         let is_rejected = attempt.reply == Reply::Rejected;
@@ -52,8 +53,11 @@ impl Sender<'_> {
             sleep(REJECTION_DELAY).await;
             traffic.wait_for_acceptance(other, accepted).await;
         };
+        let key_added = wait_for_missing_key(self.context, self.shared);
+        let awaits_key = may_shorten && self.endpoint.is_none();
         let interrupted = async {
             tokio::select! {
+                () = key_added, if awaits_key => {}
                 () = other_succeeded, if follows_other_lane => {}
                 _ = changed => {}
                 _ = has_more => {}

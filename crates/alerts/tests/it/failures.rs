@@ -193,6 +193,19 @@ async fn missing_key_keeps_alerts_pending() {
 }
 
 #[tokio::test]
+async fn secrets_of_a_replaced_key_work_while_a_copy_of_it_remains() {
+    let cluster = Cluster::start(1).await;
+    let receiver = Receiver::start();
+    cluster.add("early", &receiver);
+    fs::copy(cluster.path("keys/current.key"), cluster.path("keys/initial.key")).unwrap();
+    fs::write(cluster.path("keys/current.key"), outbound::generate_key()).unwrap();
+    cluster.add("late", &receiver);
+    cluster.scan(0, &["a"], &[]).await;
+    cluster.receipt("early", [1, 0, 0, 0]).await;
+    cluster.receipt("late", [1, 0, 0, 0]).await;
+}
+
+#[tokio::test]
 async fn lost_findings_count_as_failed_and_alert_after_a_rescan() {
     let (cluster, receiver) = (Cluster::start(3).await, Receiver::start());
     let spec = cluster.spec(AlertFormat::Json, &receiver);

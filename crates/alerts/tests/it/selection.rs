@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use alerts::TestError;
 use findings::Finding;
 use outbound::{Secret, SigningKey};
-use scheduling::{AlertCommand, Command, SetTriage, TriageState};
+use scheduling::{AlertCommand, CATCH_UP_FORMAT, Command, SetTriage, TriageState};
 use testkit::{
     asynchronous::eventually,
     receiver::{Behaviour, Receiver},
 };
-use types::{AlertFilter, AlertFormat, DestinationSpec, Severity, Tenant};
+use types::{AlertFilter, AlertFormat, DestinationSpec, Severity, Tenant, Timestamp};
 
 use crate::cluster::{Cluster, PATH, SECRET, key, sorted};
 
@@ -37,6 +37,34 @@ async fn only_new_findings_alert_until_a_replay() {
     cluster.member.apply(Command::Alerts(AlertCommand::Replay { key: key("hook") }));
     cluster.receipt("hook", [9, 0, 0, 0]).await;
     assert_eq!(receiver.ids(), sorted(&[&before.ids, &rescanned.ids, &rescanned.ids, &fresh.ids, &fresh.ids]));
+}
+
+#[tokio::test]
+async fn late_destination_gets_each_finding_since_its_start_once() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.member.apply(Command::EnableFormat(CATCH_UP_FORMAT));
+    let punctual = Receiver::start();
+    let late = Receiver::start();
+    cluster.add("punctual", &punctual);
+    let with_time = |row: Finding| {
+        let first_found = [None, Some(Timestamp(99)), Some(Timestamp(100))][row.file as usize];
+        Finding { first_found, ..row }
+    };
+    let early = cluster.scan_with(0, &["unknown", "older", "missed"], &[], with_time).await;
+    cluster.receipt("punctual", [3, 0, 0, 0]).await;
+
+    let spec = Box::new(cluster.spec(AlertFormat::Json, &late));
+    let since = Some(Timestamp(100));
+    let put = Command::Alerts(AlertCommand::Put { key: key("late"), spec, by: "ada".to_owned(), approve: true, since });
+    cluster.member.apply(put.clone());
+    cluster.receipt("late", [1, 0, 0, 0]).await;
+    cluster.restart().await;
+    cluster.member.apply(put);
+    let later = cluster.scan(1, &["later"], &[]).await;
+
+    cluster.receipt("late", [2, 0, 0, 0]).await;
+    cluster.receipt("punctual", [4, 0, 0, 0]).await;
+    assert_eq!(late.ids(), sorted(&[&early.ids[2..], &later.ids]));
 }
 
 #[tokio::test]

@@ -105,8 +105,9 @@ impl Cluster {
                 headers: put.headers.map(secret_headers),
                 resume: put.resume,
                 approved_location: None,
+                since_ms: None,
             };
-            let v1::PutDestinationResponse { destination, created, changed, generated_secret } =
+            let v1::PutDestinationResponse { destination, created, changed, generated_secret, .. } =
                 self.call(&format!("save destination {name}"), TIMEOUT, request).await?;
             let destination = required(destination)?;
             if has_headers && destination.header_names.is_empty() {

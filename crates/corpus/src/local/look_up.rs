@@ -34,7 +34,7 @@ impl LocalDir {
             }
             let dir = ancestors(key).last().unwrap_or_default();
             let parent = last.take().filter(|last| last.key == dir).unwrap_or_else(|| Parent::open(&tree, key, mounts));
-            found.push(match parent.stat(key) {
+            found.push(match parent.stat(&tree, key) {
                 Presence::Absent | Presence::Skipped if parent.is_unmounted(&tree) => Presence::Unknown,
                 presence => presence,
             });
@@ -63,9 +63,10 @@ impl<'k> Parent<'k> {
         Self { key: ancestors(file).last().unwrap_or_default(), dir, mounts, is_unmounted: OnceCell::new() }
     }
 
-    fn stat(&self, key: &[u8]) -> Presence {
+    fn stat(&self, tree: &Tree, key: &[u8]) -> Presence {
         heartbeat::beat_at(key);
         let stat = match &self.dir {
+            Ok(dir) if tree.excludes_file(dir, name_of(key)) => return Presence::Skipped,
             Ok(dir) => statat(dir, name_of(key), AtFlags::SYMLINK_NOFOLLOW),
             Err(NotEntered::Vanished) => return Presence::Absent,
             Err(NotEntered::Excluded) => return Presence::Skipped,

@@ -150,9 +150,10 @@ impl SpanWalk<'_> {
             Err(NotEntered::Vanished | NotEntered::Excluded) => Err(Errno::NOENT),
             Err(NotEntered::Unreadable(error)) => Err(error),
         };
+        let is_excluded = self.descriptor.as_ref().is_some_and(|descriptor| self.tree.excludes_file(descriptor, name));
         let summary = &mut self.listing.summary;
         match stat.map(|stat| (file_type(&stat), stat)) {
-            Ok((FileType::RegularFile, stat)) => self.listing.files.push(listed_file(key, &stat)),
+            Ok((FileType::RegularFile, stat)) if !is_excluded => self.listing.files.push(listed_file(key, &stat)),
             Ok((FileType::Symlink, _)) => summary.skipped.symlinks += 1,
             Ok((FileType::Directory, _)) | Err(Errno::NOENT) => summary.skipped.vanished += 1,
             Ok(_) => summary.skipped.special += 1,

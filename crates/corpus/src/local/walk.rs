@@ -194,8 +194,9 @@ impl Walk {
                 return None;
             }
         };
+        let is_excluded = self.tree.as_ref().is_ok_and(|tree| tree.excludes_file(&current.descriptor, name.to_bytes()));
         match file_type(&stat) {
-            FileType::RegularFile => self.file_entry(&current.key, name, &stat),
+            FileType::RegularFile if !is_excluded => self.file_entry(&current.key, name, &stat),
             FileType::Directory => {
                 self.add_subdir(&mut current.subdirs, &current.key, name);
                 None

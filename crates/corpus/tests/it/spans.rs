@@ -88,6 +88,26 @@ fn look_up_finds_only_what_a_listing_finds() {
 }
 
 #[test]
+fn excluded_files_hide_no_others() {
+    let listed = ["a", "b/c/own", "b/other", "d/own"];
+    let dir = TestDir::with_files(&[&listed[..], &["own", "b/own"]].concat());
+    let source = dir.source().exclude_files(vec![dir.path("."), dir.path("b")], |name| name == b"own");
+
+    let mut whole = source.list();
+    let mut files: Vec<_> = whole.by_ref().collect();
+    files.sort_by(|a, b| a.key.cmp(&b.key));
+    let keys: Vec<_> = files.iter().map(|file| file.key.as_slice()).collect();
+    assert_eq!(keys, listed.map(str::as_bytes));
+    assert_eq!(whole.skipped().special, 2);
+
+    let (in_spans, skipped, _) = list_in_spans(&source, 2);
+    assert_eq!((in_spans, skipped), (files, whole.skipped()));
+    let found = source.look_up(&[b"b/own".to_vec(), b"d/own".to_vec()], &[]).unwrap();
+    assert!(matches!(found[..], [Presence::Skipped, Presence::Present(_)]), "{found:?}");
+    assert_eq!(source.children(b"b/", 10).unwrap().len(), 2);
+}
+
+#[test]
 fn replaced_empty_root_proves_nothing() {
     let dir = TestDir::with_files(&["root/a", "root/z"]);
     let source = Source::open(&format!("{}/root", dir.url())).unwrap();

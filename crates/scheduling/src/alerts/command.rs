@@ -1,7 +1,7 @@
 //! The commands that change destinations and record deliveries.
 
 use serde::{Deserialize, Serialize};
-use types::{DestinationKey, DestinationSpec};
+use types::{DestinationKey, DestinationSpec, Timestamp};
 
 use super::{Cursor, Lane, Tallies, is_default};
 use crate::triage::check_user;
@@ -9,7 +9,7 @@ use crate::triage::check_user;
 /// A change to a destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AlertCommand {
-    /// Adds a destination or changes its configuration. A new destination receives only alerts that are queued from now
+    /// Adds a destination or changes its configuration. A new destination receives the alerts that are queued from now
     /// on. An existing destination keeps its position in the outbox.
     ///
     /// With `approve`, the caller also approves the destination. Otherwise an existing approval is kept only if it
@@ -21,6 +21,10 @@ pub enum AlertCommand {
         spec: Box<DestinationSpec>,
         by: String,
         approve: bool,
+        /// Makes a new destination also receive the current findings that were first found at or after this time.
+        /// Added in log format 16.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        since: Option<Timestamp>,
     },
     /// Deletes a destination with its pending alerts.
     Delete {

@@ -100,8 +100,10 @@ impl OutboxEntry {
 
     /// Returns every stored time.
     pub(crate) fn times(&mut self) -> impl Iterator<Item = &mut Timestamp> {
-        let due = self.plan.iter_mut().flat_map(|plan| Arc::make_mut(plan).due.iter_mut());
-        due.filter_map(|due| due.earlier_found.as_mut()).chain([&mut self.at])
+        let planned = self.plan.iter_mut().map(Arc::make_mut).flat_map(|plan| {
+            plan.due.iter_mut().filter_map(|due| due.earlier_found.as_mut()).chain(&mut plan.found_since)
+        });
+        planned.chain([&mut self.at])
     }
 }
 

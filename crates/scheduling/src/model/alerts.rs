@@ -98,8 +98,12 @@ impl Model {
         command.check().map_err(|what| malformed(&what))?;
         let (tenant, at, mut events) = (command.key().tenant.clone(), self.now, Vec::new());
         match command {
-            AlertCommand::Put { key, spec, by, approve } => {
-                self.put_destination(stamp, &key, *spec, &by)?;
+            AlertCommand::Put { key, spec, by, approve, since } => {
+                let is_new = self.destination(&key).is_err();
+                self.put_destination(stamp, &key, (*spec).clone(), &by)?;
+                if is_new && let Some(since) = since {
+                    self.catch_up(&key, &spec, since);
+                }
                 if approve {
                     set_approval(self.destination(&key)?, Approval { by, at });
                 }

@@ -4,9 +4,10 @@ use std::{
     cmp::Ordering,
     collections::BTreeMap,
     fmt::{Debug, Display},
+    sync::Arc,
 };
 
-use types::{RuleFailures, SegmentOrdinal};
+use types::{RuleFailures, SegmentOrdinal, lifecycle::AlertPlan};
 
 use super::{
     Model,
@@ -164,9 +165,10 @@ impl Model {
     }
 
     fn compare_alerts(&self, state: &State, differences: &mut Differences) {
-        // The plan of a replay or a deployed query has only the carried files, which the model does not track.
+        // The model does not track the carried files in the plan of a replay or a deployed query.
         let modelled = |entry: &OutboxEntry| {
-            let plan = entry.plan.clone().filter(|plan| plan.carried.is_empty());
+            let plan = entry.plan.as_deref().map(|plan| AlertPlan { carried: Vec::new(), ..plan.clone() });
+            let plan = plan.filter(|plan| *plan != AlertPlan::default()).map(Arc::new);
             (entry.sequence, OutboxEntry { plan, ..entry.clone() })
         };
         for lane in crate::Lane::ALL {

@@ -13,6 +13,7 @@ mod alerts;
 mod approvals;
 mod archives;
 mod budget;
+mod catch_up;
 mod cells;
 mod commands;
 mod compare;

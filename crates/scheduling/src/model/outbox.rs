@@ -204,7 +204,7 @@ impl Model {
     }
 
     /// Returns the entry for a segment's current result, unless it has nothing to report.
-    fn current_entry(&self, key: SegmentKey, with_unscanned: bool) -> Option<OutboxEntry> {
+    pub(super) fn current_entry(&self, key: SegmentKey, with_unscanned: bool) -> Option<OutboxEntry> {
         let version = self.findings_version(key).unwrap_or(self.last_result(key)?.version);
         let excepted = self.result_row(key).into_iter().flat_map(|row| hunts::unscanned(&row.done));
         let unscanned = excepted.filter(|it| with_unscanned && it.1 != Exception::Gone).collect();
@@ -242,7 +242,7 @@ impl Model {
         }
     }
 
-    fn with_unscanned(
+    pub(super) fn with_unscanned(
         &self,
         corpus: CorpusId,
         entry: OutboxEntry,
@@ -254,7 +254,7 @@ impl Model {
 }
 
 impl LaneRows {
-    fn push(&mut self, entry: OutboxEntry) {
+    pub(super) fn push(&mut self, entry: OutboxEntry) {
         self.weight += entry.weight();
         self.entries.push_back(OutboxEntry { sequence: self.next, ..entry });
         self.next += 1;
@@ -285,7 +285,7 @@ impl AlertRows {
         self.drop_overflow(Lane::Retroactive);
     }
 
-    fn drop_overflow(&mut self, lane: Lane) {
+    pub(super) fn drop_overflow(&mut self, lane: Lane) {
         let queue = &mut self.lanes[lane as usize];
         while let Some(first) = queue.first().filter(|_| queue.weight > MAX_OUTBOX_WEIGHT) {
             let (result, triage) = queue.remove(first);

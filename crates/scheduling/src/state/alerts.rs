@@ -45,7 +45,8 @@ impl State {
         command.check().map_err(malformed)?;
         let at = self.now;
         match command {
-            AlertCommand::Put { key, spec, by, approve } => {
+            AlertCommand::Put { key, spec, by, approve, since } => {
+                let is_new = self.destination(&key).is_none();
                 let tagged = self.destination(&key).and_then(|it| it.spec.tagged_corpus());
                 let starts_tagging = spec.writes_tags() && spec.tagged_corpus() != tagged;
                 self.put_destination(stamp, &key, *spec, by.clone())?;
@@ -53,6 +54,9 @@ impl State {
                     self.start_tagging(stamp, &key);
                 }
                 self.drop_verdict_queues(&key);
+                if is_new && let Some(since) = since {
+                    self.catch_up(stamp, &key, since);
+                }
                 if approve {
                     self.alerts_with(&key)?.approve(&key.name, Approval { by, at });
                 }

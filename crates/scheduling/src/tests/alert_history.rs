@@ -22,19 +22,22 @@ pub(super) fn alert_command(state: &State, rng: &mut Rng) -> AlertCommand {
     let existing: Vec<_> = state.destinations().collect();
     let any_key = destination_key(rng.pick(&["a/hook", "a/chat", "a/siem", "b/hook"]));
     let by = rng.pick(&["analyst", "admin"]).to_owned();
+    // This draws no random number, so that the seeds that tests name keep their histories.
+    let since = Some(Timestamp(state.now().0.saturating_sub(state.now().0 % 5 * 20_000)));
+    let since = if state.format() >= crate::CATCH_UP_FORMAT { since } else { None };
     let Some((key, destination)) = rng.try_pick(&existing).filter(|_| !rng.one_in(5)) else {
         return match rng.one_in(8) {
             true => AlertCommand::Replay { key: any_key },
-            false => AlertCommand::Put { key: any_key, spec: destination_spec(rng), by, approve: rng.one_in(2) },
+            false => AlertCommand::Put { key: any_key, spec: destination_spec(rng), by, approve: rng.one_in(2), since },
         };
     };
     match rng.below_u32(16) {
         0 => AlertCommand::Delete { key },
-        1 => AlertCommand::Put { key, spec: destination_spec(rng), by, approve: rng.one_in(4) },
+        1 => AlertCommand::Put { key, spec: destination_spec(rng), by, approve: rng.one_in(4), since: None },
         2 => {
             let triage = state.format() >= crate::TRIAGE_EVENTS_FORMAT && !destination.spec.triage;
             let spec = Box::new(DestinationSpec { paused: rng.one_in(2), triage, ..destination.spec.clone() });
-            AlertCommand::Put { key, spec, by, approve: rng.one_in(4) }
+            AlertCommand::Put { key, spec, by, approve: rng.one_in(4), since: None }
         }
         3..5 => AlertCommand::Approve { key, origin: origin(rng), by },
         5..9 => AlertCommand::Replay { key },

@@ -384,7 +384,14 @@ pub(super) fn spec_with_header() -> DestinationSpec {
 
 pub(super) fn put_destination(key: &str, spec: DestinationSpec, approve: bool) -> Command {
     let (key, spec) = (destination_key(key), Box::new(spec));
-    Command::Alerts(AlertCommand::Put { key, spec, by: "ada".to_owned(), approve })
+    Command::Alerts(AlertCommand::Put { key, spec, by: "ada".to_owned(), approve, since: None })
+}
+
+/// Returns a command that adds an approved destination, which starts at `since`.
+pub(super) fn put_destination_since(name: &str, since: Timestamp) -> Command {
+    let key = destination_key(name);
+    let spec = Box::new(destination_spec());
+    Command::Alerts(AlertCommand::Put { key, spec, by: "ada".to_owned(), approve: true, since: Some(since) })
 }
 
 pub(super) fn create_token(ingest_only: bool) -> Command {

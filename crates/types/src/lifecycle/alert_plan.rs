@@ -40,4 +40,7 @@ pub struct AlertPlan {
     /// The findings in existing files that must not alert. Added in log format 16.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quiet: Vec<QuietScope>,
+    /// Restricts a replay to the findings that were first found at or after this time. Added in log format 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found_since: Option<Timestamp>,
 }

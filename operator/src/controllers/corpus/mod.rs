@@ -9,6 +9,7 @@ mod controller;
 mod datasets;
 mod dependencies;
 mod plan;
+mod rollout;
 mod settings;
 
 pub(crate) use controller::run;

@@ -32,7 +32,7 @@ pub(super) async fn run(
             Err(error) => ctx.warning(resource, "TestFailed", format!("cannot send the test alert yet: {error}")).await,
         }
     }
-    if let Some(request) = new_request(resource, REPLAY, status.replayed.as_ref()) {
+    if let Some(request) = replay_request(resource, status) {
         match client.replay_destination(&name).await {
             Ok(()) => {
                 ctx.event(resource, "Replayed", "queued alerts for all current findings").await;
@@ -41,6 +41,11 @@ pub(super) async fn run(
             Err(error) => ctx.warning(resource, "NotReplayed", format!("the replay cannot start yet: {error}")).await,
         }
     }
+}
+
+/// Returns the value of the annotation for replays, unless that replay has been queued.
+pub(super) fn replay_request(resource: &AlertDestination, status: &AlertDestinationStatus) -> Option<String> {
+    new_request(resource, REPLAY, status.replayed.as_ref())
 }
 
 fn new_request(resource: &AlertDestination, annotation: &str, done: Option<&String>) -> Option<String> {

@@ -13,6 +13,7 @@ mod actions;
 mod controller;
 pub(crate) mod references;
 mod request;
+mod start;
 mod status;
 #[cfg(test)]
 mod tests;

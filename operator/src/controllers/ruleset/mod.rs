@@ -15,7 +15,7 @@ mod controller;
 mod effects;
 mod feed;
 mod options;
-mod overrides;
+pub(super) mod overrides;
 mod plan;
 mod rescan;
 pub(crate) mod status;

@@ -48,15 +48,15 @@ fn end(expires_at: Option<Timestamp>) -> Timestamp {
 
 /// The writes that put a list into effect, and its number of targets in each state afterwards.
 #[derive(Debug, Default)]
-pub(super) struct Plan<'a> {
-    pub(super) put: Vec<&'a Entry>,
+pub(crate) struct Plan<'a> {
+    pub(crate) put: Vec<&'a Entry>,
     pub(super) active: i32,
     pub(super) expired: i32,
     pub(super) held_by_users: i32,
 }
 
 /// Plans the writes of the list `name`.
-pub(super) fn apply<'a>(name: &str, entries: &'a Entries, stored: &StoredSuppressions) -> Plan<'a> {
+pub(crate) fn apply<'a>(name: &str, entries: &'a Entries, stored: &StoredSuppressions) -> Plan<'a> {
     let mut plan = Plan::default();
     for (id, entry) in entries {
         let current = stored.by_id.get(id).filter(|it| !it.is_expired(stored.now));

@@ -101,7 +101,7 @@ pub(in crate::grpc) async fn pin(node: &Node, corpus: &CorpusKey) -> Result<(), 
         if *spec != stored.spec {
             let action = AuditAction::automatic("Alerts/PutDestination").about(&key.tenant, &key.name);
             let action = action.with_change(format!("approval bound to {:?}", url(current)));
-            let command = AlertCommand::Put { key, spec, by: stored.updated_by.clone(), approve: false };
+            let command = AlertCommand::Put { key, spec, by: stored.updated_by.clone(), approve: false, since: None };
             Box::pin(node.proposer.propose(Command::Alerts(command), Some(action))).await?;
         }
     }

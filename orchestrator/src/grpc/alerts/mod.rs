@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use admission::Caller;
 use protocol::v1::{self, alerts_server};
-use scheduling::{AlertCommand, AuditAction, Command, Corpus, Destination, Event, Rejection};
+use scheduling::{AlertCommand, AuditAction, CATCH_UP_FORMAT, Command, Corpus, Destination, Event, Rejection};
 use tonic::{Request, Response, Status};
-use types::{DestinationKey, DestinationSpec};
+use types::{DestinationKey, DestinationSpec, Timestamp};
 
 use self::location::Binding;
 use super::{
@@ -34,6 +34,7 @@ impl alerts_server::Alerts for Service {
         let (key, mode): (DestinationKey, _) = (parse_key(request.key.clone())?, parse_mode(request.mode)?);
         let (approve, resume) = (approves(&caller, request.request_approval), request.resume);
         let remembered = request.approved_location.clone();
+        let since_ms = request.since_ms;
         let (_lock, state) = lock_for_put(&self.0, &key.tenant).await?;
         let stored = state.destination(&key);
         tags::authorize_change(&caller, stored)?;
@@ -59,12 +60,21 @@ impl alerts_server::Alerts for Service {
             spec = location::seal(&self.0.keyring, &key, spec, binding.location)?;
             tags::check(&self.0, &key, &spec, (approve || keeps_approval) && binding.refusal.is_none()).await?;
         }
+        let has_applied_since =
+            since_ms.is_some() && stored.is_none() && self.0.proposer.can_propose(CATCH_UP_FORMAT).await;
         if changed {
-            let command = AlertCommand::Put { key: key.clone(), spec: Box::new(spec), by, approve };
+            let since = if has_applied_since { since_ms.map(Timestamp) } else { None };
+            let command = AlertCommand::Put { key: key.clone(), spec: Box::new(spec), by, approve, since };
             self.propose(&caller, "Alerts/PutDestination", command).await?;
         }
         let (destination, created) = (Some(self.current(&key)?), stored.is_none());
-        Ok(Response::new(v1::PutDestinationResponse { destination, created, changed, generated_secret }))
+        Ok(Response::new(v1::PutDestinationResponse {
+            destination,
+            created,
+            changed,
+            generated_secret,
+            has_applied_since,
+        }))
     }
 
     async fn delete_destination(
@@ -126,7 +136,8 @@ impl alerts_server::Alerts for Service {
             let action = action.with_change(format!("approved {origin} for {url}{role}"));
             let spec = Box::new(location::seal(&self.0.keyring, &key, stored.spec, Some(url))?);
             tags::check(&self.0, &key, &spec, true).await?;
-            let command = AlertCommand::Put { key: key.clone(), spec, by: caller.user_name(), approve: true };
+            let command =
+                AlertCommand::Put { key: key.clone(), spec, by: caller.user_name(), approve: true, since: None };
             Box::pin(self.0.proposer.propose(Command::Alerts(command), Some(action))).await?;
         } else if is_due {
             let command = AlertCommand::Approve { key: key.clone(), origin, by: caller.user_name() };
@@ -215,7 +226,7 @@ fn unknown() -> Status {
 #[cfg(test)]
 mod tests {
     use scheduling::{Stamp, State};
-    use types::{AlertFormat, Sealed, Tenant, Timestamp};
+    use types::{AlertFormat, Sealed, Tenant};
 
     use super::*;
 
@@ -223,7 +234,13 @@ mod tests {
     fn gone_destination_is_shown_as_paused_until_it_is_resumed() {
         let key = DestinationKey { tenant: Tenant::default(), name: "siem".parse().unwrap() };
         let spec = DestinationSpec::new(AlertFormat::Json, "https://a.test".to_owned(), Sealed::new([1]));
-        let put = AlertCommand::Put { key: key.clone(), spec: Box::new(spec.clone()), by: "ada".into(), approve: true };
+        let put = AlertCommand::Put {
+            key: key.clone(),
+            spec: Box::new(spec.clone()),
+            by: "ada".into(),
+            approve: true,
+            since: None,
+        };
         let mut state = State::default();
         state.apply(Stamp { index: 1, at: Timestamp(1), first_slot: 0 }, Command::Alerts(put));
         let active = state.destination(&key).unwrap().clone();

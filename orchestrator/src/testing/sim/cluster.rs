@@ -198,6 +198,7 @@ impl Cluster {
             session_ttl: Duration::from_secs(6),
             heartbeat: Duration::from_millis(1_200),
             storage_url: String::new(),
+            backup_urls: Vec::new(),
             storage_marker: String::new(),
             advance_look_ups: None,
             is_disk_full: Arc::default(),

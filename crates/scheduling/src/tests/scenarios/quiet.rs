@@ -12,7 +12,8 @@ use crate::{
     QueryCommand, QuietForecast, QuietPush, Rejection, ReportChange, ReportCommand, RescanScope, RuleHash, ScanDone,
     VersionPush, Work,
     tests::harness::{
-        Scenario, clean, destination_key, destination_spec, found, push, put_destination, ruleset_key, scan, target,
+        Scenario, clean, destination_key, destination_spec, found, push, put_destination, put_destination_since,
+        ruleset_key, scan, target,
     },
 };
 
@@ -522,4 +523,21 @@ fn activated_report_alerts_once_for_the_later_files_that_its_search_has_scanned(
     scan_with(&mut scenario, report, 2, &found(1, 2, &[]));
     let entry = entry_of(&scenario, 2);
     assert_eq!((entry.version, entry.plan), (RulesetVersion(2), None), "the answer has not shown this file's hash");
+}
+
+#[test]
+fn late_destination_gets_no_findings_of_a_quiet_version() {
+    let mut scenario = hunted();
+    let since = scenario.state.now();
+    scenario.wait_ms(1);
+    scenario.accept(quiet("second").into_command());
+    scan_with(&mut scenario, RULES, 0, &found(1, 3, &[]));
+    scenario.accept(version("third").into_command());
+    scan_with(&mut scenario, RULES, 1, &found(1, 3, &[]));
+    scenario.accept(Command::Alerts(AlertCommand::Delete { key: destination_key("hook") }));
+
+    scenario.accept(put_destination_since("hook", since));
+    let entries = scenario.entries();
+    let [entry] = entries.as_slice() else { panic!("expected one entry: {entries:?}") };
+    assert_eq!((entry.segment.0, entry.plan.as_ref().unwrap().found_since), (1, Some(since)));
 }

@@ -16,7 +16,10 @@ use types::{TOKEN_PLACEHOLDER, mask_keys};
 use self::plan::{Step, is_approved_as, plan};
 use super::plan::Intent;
 use crate::{
-    controllers::outbound::{Problem, SentRequests, UserSecret},
+    controllers::{
+        declared_policy,
+        outbound::{Problem, SentRequests, UserSecret, is_key_lost},
+    },
     runtime::{Context, Key},
     tenant_watch::Resolved,
 };
@@ -67,7 +70,7 @@ pub(super) async fn sync(
             None => None,
         };
         let wanted = request::request(&ruleset.spec, feed, secret.as_ref(), is_allowed)?;
-        if let Some(source) = synced.put(key, step, wanted, resolved, sent).await? {
+        if let Some(source) = synced.put(key, step, wanted, resolved, ctx, sent).await? {
             ctx.event(ruleset, "FeedChanged", format!("rules are now fetched from {source}")).await;
         }
         if (feed.token_header.is_some() || feed.source_url().contains(TOKEN_PLACEHOLDER))
@@ -127,6 +130,7 @@ impl Synced {
         step: Step,
         mut wanted: v1::PutFeedRequest,
         resolved: &Resolved,
+        ctx: &Context,
         sent: &SentFeeds,
     ) -> Result<Option<String>, Problem> {
         let is_allowed = !wanted.request_approval;
@@ -135,9 +139,12 @@ impl Synced {
                 wanted.request_approval &= !is_approved_as(existing, &wanted);
                 self.delete(key, resolved).await?;
             }
-            Some(existing) if sent.is_applied(key, &wanted, &reported_settings(existing)) => return Ok(None),
+            Some(existing) if sent.is_applied(key, &wanted, &reported_settings(existing)) && !lacks_key(existing) => {
+                return Ok(None);
+            }
             Some(_) | None => {}
         }
+        Box::pin(declared_policy::apply_suppressions(&resolved.client, ctx)).await?;
         let response = resolved.client.put_feed(&key.1, wanted.clone()).await;
         let response = response.map_err(|error| Problem::of_call(&error, &resolved.target, "feeds"))?;
         let stored = response.feed.unwrap_or_default();
@@ -167,6 +174,10 @@ impl Synced {
         });
         self.feed = feed;
     }
+}
+
+fn lacks_key(feed: &v1::Feed) -> bool {
+    feed.status.as_ref().is_some_and(|status| is_key_lost(&status.error))
 }
 
 fn reported_settings(feed: &v1::Feed) -> ReportedSettings {

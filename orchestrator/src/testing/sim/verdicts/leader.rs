@@ -37,7 +37,13 @@ impl GatedCorpus {
         if state.destination(&key).is_none() {
             let spec = DestinationSpec::new(AlertFormat::Json, "https://a.test".to_owned(), Sealed::new([1]));
             let spec = Box::new(DestinationSpec { verdicts: true, ..spec });
-            return vec![Command::Alerts(AlertCommand::Put { key, spec, by: "ada".to_owned(), approve: true })];
+            return vec![Command::Alerts(AlertCommand::Put {
+                key,
+                spec,
+                by: "ada".to_owned(),
+                approve: true,
+                since: None,
+            })];
         }
         let gate = state.gate(id).unwrap();
         // In this order, a verdict can change between its delivery and the record of that delivery.

@@ -34,7 +34,7 @@ mod tests {
 
     /// The example directories that are not embedded in the binary. They hold Kubernetes manifests and the Spark
     /// module.
-    const NOT_EMBEDDED: [&str; 5] = ["quickstart", "site", "spark", "tour", "uploads"];
+    const NOT_EMBEDDED: [&str; 6] = ["production", "quickstart", "site", "spark", "tour", "uploads"];
 
     fn list(root: &Path, dir: &Path, into: &mut BTreeMap<PathBuf, Vec<u8>>) {
         for entry in fs::read_dir(dir).unwrap() {

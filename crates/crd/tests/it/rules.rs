@@ -442,6 +442,7 @@ fn invalid_datasets_corpora_and_rulesets_are_rejected() {
     assert_rejects::<Corpus>(&corpus, &json!({ "url": "file:///var/run/secrets" }), "url must be s3://bucket/prefix");
     assert_rejects::<Corpus>(&corpus, &json!({ "listingInterval": "0s" }), "between 1s and 720h");
     assert_rejects::<Corpus>(&corpus, &json!({ "maxFileSize": "0" }), "maxFileSize must be");
+    assert_rejects::<Corpus>(&corpus, &json!({ "keepResultsFor": "91d" }), "keepResultsFor must be at most 90d");
     let declared = merged(&corpus, &json!({ "datasets": ["nsrl:good", "bazaar:bad", "packages"] }));
     assert_rejects::<Corpus>(&declared, &json!({ "datasets": ["nsrl:known"] }), "must be NAME, NAME:good or NAME:bad");
     let budgeted = merged(&corpus, &json!({ "readBudget": "500Gi" }));

@@ -60,6 +60,10 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: upload-samples
+      annotations: # a mesh's proxy lets the Job complete only if it is a native sidecar
+        sidecar.istio.io/nativeSidecar: "true"
+        config.alpha.linkerd.io/proxy-enable-native-sidecar: "true"
+        config.beta.linkerd.io/proxy-enable-native-sidecar: "true"
     spec:
       restartPolicy: OnFailure
       automountServiceAccountToken: false

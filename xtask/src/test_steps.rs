@@ -101,12 +101,15 @@ pub(crate) fn kubernetes(group: Group, run: &mut Run) -> Result<()> {
     let binaries = fs::read(BINARIES).with_context(|| format!("failed to read {BINARIES}: run the `build` step"))?;
     let binaries: Value = serde_json::from_slice(&binaries).with_context(|| format!("failed to parse {BINARIES}"))?;
     let binary = binaries["rust-binaries"]["e2e::kubernetes"]["binary-path"].as_str();
-    let (seed, deadline) = (run.seed.0.to_string(), run.deadline.map(|deadline| deadline.to_string()));
-    let (mut arguments, deadline_flag) = match group {
-        Group::Workflows => (vec!["--ignored", "--group", "workflows"], "--retry-deadline"),
-        Group::Faults => (vec!["--ignored", "--group", "faults", "--shuffle-seed", &seed], "--deadline"),
+    let seed = run.seed.0.to_string();
+    let deadline = run.deadline.map(|deadline| deadline.to_string());
+    let mut arguments = match group {
+        Group::Workflows => vec!["--ignored", "--group", "workflows"],
+        Group::Faults => vec!["--ignored", "--group", "faults", "--shuffle-seed", &seed],
     };
-    arguments.extend(deadline.iter().flat_map(|deadline| [deadline_flag, deadline]));
+    if let Some(deadline) = &deadline {
+        arguments.extend(["--deadline", deadline]);
+    }
     program(binary.context("the Kubernetes tests are not built")?, &arguments).run_observed(|line| {
         if ["FLAKY: ", "not run before the deadline: ", "to repeat: "].iter().any(|prefix| line.starts_with(prefix)) {
             run.notes.push(line.to_owned());

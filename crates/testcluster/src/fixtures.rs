@@ -110,6 +110,8 @@ pub fn s3_connection(secret: &str) -> String {
 }
 
 /// Returns an Orchestrator whose lost pods are replaced within seconds. `extra_spec` is appended to its spec.
+///
+/// Members request more CPU than workers, so that a busy node leaves them enough to keep their leader.
 #[must_use]
 pub fn orchestrator(namespace: &str, replicas: u32, extra_spec: &str) -> String {
     let storage = storage(namespace, "cell");
@@ -121,7 +123,7 @@ spec:
   replicas: {replicas}
   storage: {storage}
   sessionTtl: 5s
-  resources: {{requests: {{cpu: 50m, memory: 64Mi}}, limits: {{memory: 512Mi}}}}
+  resources: {{requests: {{cpu: 150m, memory: 64Mi}}, limits: {{memory: 512Mi}}}}
   volume: {{size: 1Gi}}
   pods: {PODS}
 {extra_spec}"

@@ -25,6 +25,7 @@ mod kubectl;
 mod proxy_client;
 mod s3_proxy;
 mod s3_server;
+mod time_limit;
 mod versioned_bucket;
 mod wait;
 
@@ -38,5 +39,6 @@ pub use kubectl::Kubectl;
 pub use s3_proxy::{Delays, Fault, Request, RequestKind, S3Proxy, Traffic};
 pub use s3_server::S3Server;
 pub use testkit::{must_not_skip, skip};
+pub use time_limit::TimeLimit;
 pub use versioned_bucket::{ObjectVersion, VersionedBucket};
 pub use wait::{Deadline, eventually};

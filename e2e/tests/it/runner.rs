@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Tests run concurrently because they spend most of their time waiting. With `KUBECONFIG` set, there is only one
-//! cluster. With `--deadline`, a test starts only if its timeout ends in time. `--retry-deadline` limits only retries.
+//! cluster. With `--deadline`, a test starts only if it is likely to end in time, and the deadline stops those that
+//! still run. Both are reported as not run.
 
 #![expect(clippy::disallowed_types, reason = "a real cluster does not use tokio's clock")]
 
@@ -18,12 +19,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::json;
-use testcluster::{Checkout, Installation, must_not_skip};
+use testcluster::{Checkout, Installation, TimeLimit, must_not_skip};
 
 use crate::context::{Skip, TestContext};
 use crate::setup;
@@ -51,26 +53,20 @@ pub(crate) enum ClusterUse {
 /// Maximum number of failed tests to retry. More failures than this are unlikely to be flakiness.
 const MAX_RETRIED_TESTS: usize = 5;
 
-/// Number of concurrent tests on a shared cluster. More would only compete for CPU on a 2-core machine.
+/// Number of concurrent tests on the first cluster. The second runs one at a time. More would starve Raft members of CPU
+/// on a 2-core machine.
 const CONCURRENCY: usize = 2;
 
 /// Upper estimates for starting a cluster and installing Dragnet, and for diagnostics and cleanup after a test.
 const START_TIME: Duration = Duration::from_secs(180);
 const CLEANUP_TIME: Duration = Duration::from_secs(30);
 
-/// The time by which tests must end, if any.
-#[derive(Clone, Copy, Debug, Default)]
-struct Deadline(Option<SystemTime>);
+/// The longest time that a test is expected to take. Longer timeouts allow for rare work, such as building a release.
+const MAX_EXPECTED_TIME: Duration = Duration::from_secs(600);
 
-impl Deadline {
-    /// Parses seconds since the Unix epoch.
-    fn parse(seconds: Option<String>) -> Self {
-        Self(Some(SystemTime::UNIX_EPOCH + Duration::from_secs(number(seconds))))
-    }
-
-    /// Returns whether the test ends in time if it starts after `delay` and takes its [`Scenario::timeout`].
-    fn allows(self, scenario: &Scenario, delay: Duration) -> bool {
-        self.0.is_none_or(|end| SystemTime::now() + delay + scenario.timeout + CLEANUP_TIME <= end)
+impl Scenario {
+    fn expected_time(&self) -> Duration {
+        self.timeout.min(MAX_EXPECTED_TIME) + CLEANUP_TIME
     }
 }
 
@@ -94,8 +90,7 @@ struct HarnessArgs {
     filters: Vec<String>,
     skip: Vec<String>,
     shuffle_seed: Option<u64>,
-    deadline: Deadline,
-    retry_deadline: Deadline,
+    deadline: TimeLimit,
 }
 
 impl HarnessArgs {
@@ -108,11 +103,7 @@ impl HarnessArgs {
                 "--group" => args.group = arguments.next(),
                 "--skip" => args.skip.extend(arguments.next()),
                 "--shuffle-seed" => args.shuffle_seed = Some(number(arguments.next())),
-                "--deadline" => {
-                    args.deadline = Deadline::parse(arguments.next());
-                    args.retry_deadline = args.deadline;
-                }
-                "--retry-deadline" => args.retry_deadline = Deadline::parse(arguments.next()),
+                "--deadline" => args.deadline = TimeLimit::at_unix_time(number(arguments.next())),
                 "--test-threads" | "--format" | "--color" => drop(arguments.next()),
                 other if other.starts_with('-') => {} // ignore `--nocapture` and similar flags
                 _filter => args.filters.push(argument),
@@ -156,7 +147,7 @@ pub(crate) fn run(groups: &[(&str, &[Scenario])]) -> ExitCode {
         let ignore = |scenario| finish(scenario, Outcome::Skipped("run by `make e2e`".to_owned()), Duration::ZERO);
         selected.iter().copied().map(ignore).collect()
     };
-    retry_failures(&mut results, args.retry_deadline);
+    retry_failures(&mut results, args.deadline);
     for scenario in selected.iter().filter(|scenario| !results.iter().any(|result| result.0.name == scenario.name)) {
         println!("not run before the deadline: {}", scenario.name);
     }
@@ -167,7 +158,7 @@ pub(crate) fn run(groups: &[(&str, &[Scenario])]) -> ExitCode {
 type TestResult<'a> = (&'a Scenario, Outcome, Duration);
 
 /// Runs a few failed tests again on new clusters. A busy machine occasionally misses a deadline, but a bug fails again.
-fn retry_failures(results: &mut Vec<TestResult<'_>>, deadline: Deadline) {
+fn retry_failures(results: &mut Vec<TestResult<'_>>, deadline: TimeLimit) {
     let has_failed = |result: &TestResult<'_>| matches!(result.1, Outcome::Failed(_));
     let failed: Vec<_> = results.iter().filter(|result| has_failed(result)).map(|result| result.0).collect();
     if failed.len() > MAX_RETRIED_TESTS {
@@ -184,16 +175,22 @@ fn retry_failures(results: &mut Vec<TestResult<'_>>, deadline: Deadline) {
 }
 
 /// Runs the tests that can end before the deadline. The others have no result.
-fn run_all<'a>(selected: &[&'a Scenario], deadline: Deadline) -> Vec<TestResult<'a>> {
-    let selected: Vec<_> = selected.iter().copied().filter(|scenario| deadline.allows(scenario, START_TIME)).collect();
+fn run_all<'a>(selected: &[&'a Scenario], deadline: TimeLimit) -> Vec<TestResult<'a>> {
+    let fits = |scenario: &&Scenario| deadline.allows(START_TIME + scenario.expected_time());
+    let selected: Vec<_> = selected.iter().copied().filter(fits).collect();
     if selected.is_empty() {
         return Vec::new();
     }
     let (shared, exclusive): (VecDeque<&Scenario>, VecDeque<&Scenario>) =
         selected.iter().partition(|scenario| scenario.cluster == ClusterUse::Shared);
     let clusters = if setup::is_external() || shared.is_empty() || exclusive.is_empty() { 1 } else { 2 };
-    let (shared, exclusive) = (Mutex::new(shared), Mutex::new(exclusive));
-    let queues = Queues { shared, exclusive, clusters: AtomicUsize::new(clusters), deadline };
+    let queues = Queues {
+        shared: Mutex::new(shared),
+        exclusive: Mutex::new(exclusive),
+        clusters: AtomicUsize::new(clusters),
+        deadline,
+        retry_time: Mutex::default(),
+    };
     thread::scope(|scope| {
         let queues = &queues;
         let threads: Vec<_> =
@@ -208,15 +205,32 @@ struct Queues<'a> {
     exclusive: Mutex<VecDeque<&'a Scenario>>,
     /// Number of clusters that have started or may still start.
     clusters: AtomicUsize,
-    deadline: Deadline,
+    deadline: TimeLimit,
+    /// The time that must remain for retrying the tests that have failed.
+    retry_time: Mutex<Duration>,
 }
 
 impl<'a> Queues<'a> {
     /// Returns the next test that can end before the deadline.
     fn pop(&self, queue: &Mutex<VecDeque<&'a Scenario>>) -> Option<&'a Scenario> {
+        let retry_time = *self.retry_time.lock().expect("the lock should not be poisoned");
         let mut queue = queue.lock().expect("the lock should not be poisoned");
-        queue.retain(|scenario| self.deadline.allows(scenario, Duration::ZERO));
+        queue.retain(|scenario| self.deadline.allows(scenario.expected_time() + retry_time));
         queue.pop_front()
+    }
+
+    /// Runs the tests of `queue`, one at a time.
+    fn drain(&self, queue: &Mutex<VecDeque<&'a Scenario>>, installation: &Installation) -> Vec<TestResult<'a>> {
+        let mut results = Vec::new();
+        while let Some(scenario) = self.pop(queue) {
+            let Some(result) = run_one(scenario, installation, self.deadline) else { break };
+            if matches!(result.1, Outcome::Failed(_)) {
+                let mut retry_time = self.retry_time.lock().expect("the lock should not be poisoned");
+                *retry_time = (*retry_time).max(START_TIME + scenario.expected_time());
+            }
+            results.push(result);
+        }
+        results
     }
 }
 
@@ -231,7 +245,14 @@ fn run_on_cluster<'a>(number: usize, queues: &Queues<'a>) -> Vec<TestResult<'a>>
     });
     let cause = match started {
         Ok(Ok(installation)) => {
-            let results = drain_queues(number, &installation, queues);
+            let (running, finished) = mpsc::channel();
+            let results = thread::scope(|scope| {
+                let installation = &installation;
+                scope.spawn(move || stop_at_deadline(installation, queues.deadline, &finished));
+                let results = drain_queues(number, installation, queues);
+                drop(running);
+                results
+            });
             setup::tear_down(&installation);
             return results;
         }
@@ -245,30 +266,34 @@ fn run_on_cluster<'a>(number: usize, queues: &Queues<'a>) -> Vec<TestResult<'a>>
     remaining.take(if is_last { usize::MAX } else { 1 }).map(|scenario| not_started(scenario, &cause)).collect()
 }
 
+/// Shuts a local cluster down at the deadline, which ends the commands of its tests. Returns early when `finished` closes.
+fn stop_at_deadline(installation: &Installation, deadline: TimeLimit, finished: &Receiver<()>) {
+    let Some(remaining) = deadline.remaining() else { return };
+    if finished.recv_timeout(remaining) == Err(RecvTimeoutError::Timeout)
+        && installation.cluster().is_local()
+        && let Err(error) = installation.cluster().down()
+    {
+        eprintln!("failed to shut down the cluster at the deadline: {error:#}");
+    }
+}
+
 fn drain_queues<'a>(number: usize, installation: &Installation, queues: &Queues<'a>) -> Vec<TestResult<'a>> {
-    let exclusive = || {
-        let results =
-            std::iter::from_fn(|| queues.pop(&queues.exclusive)).map(|scenario| run_one(scenario, installation));
-        results.collect::<Vec<_>>()
-    };
+    let exclusive = || queues.drain(&queues.exclusive, installation);
     let first = if number == 1 { Vec::new() } else { exclusive() };
-    let shared = run_shared(queues, installation);
+    let shared = run_shared(queues, installation, if number == 1 { CONCURRENCY } else { 1 });
     first.into_iter().chain(shared).chain(exclusive()).collect()
 }
 
-fn run_shared<'a>(queues: &Queues<'a>, installation: &Installation) -> Vec<TestResult<'a>> {
-    let drain = || {
-        std::iter::from_fn(|| queues.pop(&queues.shared))
-            .map(|scenario| run_one(scenario, installation))
-            .collect::<Vec<_>>()
-    };
+fn run_shared<'a>(queues: &Queues<'a>, installation: &Installation, concurrency: usize) -> Vec<TestResult<'a>> {
+    let drain = || queues.drain(&queues.shared, installation);
     thread::scope(|scope| {
-        let threads: Vec<_> = (0..CONCURRENCY).map(|_| scope.spawn(drain)).collect();
+        let threads: Vec<_> = (0..concurrency).map(|_| scope.spawn(drain)).collect();
         threads.into_iter().flat_map(|handle| handle.join().expect("test panics should be caught")).collect()
     })
 }
 
-fn run_one<'a>(scenario: &'a Scenario, installation: &Installation) -> TestResult<'a> {
+/// Runs a test. Returns `None` if the deadline stopped it.
+fn run_one<'a>(scenario: &'a Scenario, installation: &Installation, deadline: TimeLimit) -> Option<TestResult<'a>> {
     println!("test {} ...", scenario.name);
     let started = Instant::now();
     let outcome = match scenario.cluster {
@@ -276,9 +301,11 @@ fn run_one<'a>(scenario: &'a Scenario, installation: &Installation) -> TestResul
         ClusterUse::ExclusiveLocal if !installation.cluster().is_local() => {
             Outcome::Skipped("requires a local cluster".to_owned())
         }
-        ClusterUse::Shared | ClusterUse::Exclusive | ClusterUse::ExclusiveLocal => execute(scenario, installation),
+        ClusterUse::Shared | ClusterUse::Exclusive | ClusterUse::ExclusiveLocal => {
+            execute(scenario, installation, deadline)?
+        }
     };
-    finish(scenario, outcome, started.elapsed())
+    Some(finish(scenario, outcome, started.elapsed()))
 }
 
 /// Returns the result of a test that could not start: skipped with a reason, or failed with an error.
@@ -309,10 +336,12 @@ fn finish(scenario: &Scenario, outcome: Outcome, duration: Duration) -> TestResu
     (scenario, outcome, duration)
 }
 
-fn execute(scenario: &Scenario, installation: &Installation) -> Outcome {
-    let mut ctx = match TestContext::open(installation, scenario.name, scenario.timeout) {
+/// Runs a test and cleans up. Returns `None` if the deadline stopped the test. An earlier failure still counts.
+fn execute(scenario: &Scenario, installation: &Installation, deadline: TimeLimit) -> Option<Outcome> {
+    let mut ctx = match TestContext::open(installation, scenario.name, scenario.timeout, deadline) {
         Ok(ctx) => ctx,
-        Err(error) => return Outcome::Failed(error),
+        Err(_) if deadline.has_passed() => return None,
+        Err(error) => return Some(Outcome::Failed(error)),
     };
     // A failed assertion must end only this test.
     let result = catch_unwind(AssertUnwindSafe(|| (scenario.run)(&mut ctx)));
@@ -321,9 +350,13 @@ fn execute(scenario: &Scenario, installation: &Installation) -> Outcome {
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         Err(anyhow!("panicked: {}", text.unwrap_or_default()))
     });
-    match result {
+    if deadline.has_passed() {
+        return None;
+    }
+    Some(match result {
         Ok(()) => match ctx.close() {
             Ok(()) => Outcome::Passed,
+            Err(_) if deadline.has_passed() => return None,
             Err(error) => Outcome::Failed(error.context("the test passed, but its cleanup failed")),
         },
         Err(error) if error.is::<Skip>() => {
@@ -335,7 +368,7 @@ fn execute(scenario: &Scenario, installation: &Installation) -> Outcome {
             drop(ctx.close());
             Outcome::Failed(error)
         }
-    }
+    })
 }
 
 fn report(filtered: usize, results: &[TestResult<'_>], duration: Duration) -> ExitCode {

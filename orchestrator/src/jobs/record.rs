@@ -12,6 +12,8 @@ use super::{Failure, Host, Spec};
 pub(super) const GRACE: Duration = Duration::from_secs(30);
 /// Interval at which a lasting failure is logged again.
 const LOG_INTERVAL: Duration = Duration::from_secs(300);
+/// The least difference between cluster time and the local clock that counts as a jump.
+const MIN_JUMP: Duration = Duration::from_secs(5);
 
 pub(super) struct Record {
     spec: Spec,
@@ -30,6 +32,20 @@ struct Streak {
     /// The last failure that counted.
     error: Option<String>,
     log_at: Instant,
+}
+
+impl Streak {
+    /// Returns the cluster time at which the failures began.
+    ///
+    /// After a restart or a restore, cluster time starts at the log's last entry and then jumps forward. The jump is
+    /// not part of the streak.
+    fn began_at(&self, now: Timestamp) -> Timestamp {
+        let lasted = self.started.elapsed();
+        if Duration::from_millis(now.0.saturating_sub(self.since.0)) < lasted + MIN_JUMP {
+            return self.since;
+        }
+        Timestamp(now.0.saturating_sub(u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX)))
+    }
 }
 
 impl Record {
@@ -78,7 +94,7 @@ impl Record {
             cell: String::new(),
             last_success_ms: self.last_success.0,
             failures: self.failures,
-            failing_since_ms: streak.map_or(0, |streak| streak.since.0),
+            failing_since_ms: streak.map_or(0, |streak| streak.began_at(host.now()).0),
             error: streak.and_then(|streak| streak.error.clone()),
             cause: None,
         })

@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use protocol::corpus_settings::values as corpus_settings;
 use scheduling::{
-    ApprovalCommand, BudgetChange, BudgetCommand, Command, CompactionCommand, DeletionCommand, Priority, ReportChange, ReportCommand,
-    RescanScope, Ruleset, Share, State, TokenCommand, UpdateTriage,
+    ApprovalCommand, BudgetChange, BudgetCommand, Command, CompactionCommand, DeletionCommand, Priority, ReportChange,
+    ReportCommand, RescanScope, Ruleset, Share, State, TokenCommand, UpdateTriage,
 };
 use types::{CorpusId, CorpusSelection, Digest, Engine, RulesetId, RulesetVersion};
 

@@ -274,7 +274,11 @@ pub(crate) fn processes_using(path: &Path) -> Vec<u32> {
     let pids = fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok());
     let named = |pid: &u32| {
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        String::from_utf8_lossy(&line).contains(path.to_str().unwrap())
+        let line = String::from_utf8_lossy(&line);
+        let arguments: Vec<_> = line.split('\0').collect();
+        // A worker names the directories of the other processes only to exclude them.
+        let names_path = |pair: &[&str]| pair[0] != "--exclude-dir" && pair[1].contains(path.to_str().unwrap());
+        arguments[0].contains(path.to_str().unwrap()) || arguments.windows(2).any(names_path)
     };
     pids.filter(|pid| *pid != own).filter(named).collect()
 }

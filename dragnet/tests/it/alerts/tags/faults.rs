@@ -47,7 +47,8 @@ fn null_version_is_tagged_as_clean_only_while_it_cannot_have_been_replaced() {
     mock.put("old", object("thread", "null"));
     mock.put("raced", Object { replaced_after: Some(1), ..object("straw", "null") });
     mock.put("replaced", Object { replaced_after: Some(0), ..object("grass", "null") });
-    let (fixture, keys) = (start(mock, Some("0"), &add_command(&mock.address())), ["new", "old", "raced", "replaced"]);
+    let fixture = start(mock, Some("0"), &add_command(&mock.address()));
+    let keys = ["new", "old", "raced", "replaced"];
     fixture.ok(&format!("alerts approve tags http://{}", mock.address()));
     fixture.wait_receipt("tags", [0, 0, 4, 0]);
 

@@ -54,8 +54,10 @@ impl Tree {
         if identity.is_some_and(|identity| excluded.contains_key(&identity)) {
             return Err(Error::OwnState { path: dir.path.clone() });
         }
+        let ancestor = nearest_excluded_ancestor(&root, &excluded)
+            .map_err(|error| Error::Open { path: dir.path.clone(), source: error.into() })?;
         // The data directory of `dragnet up` holds corpora, such as the uploads. Its other parts are excluded by name.
-        if let Some(ancestor) = nearest_excluded_ancestor(&root, &excluded)
+        if let Some(ancestor) = ancestor
             && !ancestor.join(UP_SETTINGS).exists()
         {
             return Err(Error::InsideExcluded { path: dir.path.clone(), excluded: ancestor.clone() });
@@ -147,18 +149,24 @@ impl Tree {
 }
 
 /// Returns the innermost excluded directory above `dir`. It follows `..`, so links in the corpus's path hide none.
-fn nearest_excluded_ancestor<'e>(dir: &OwnedFd, excluded: &'e Excluded) -> Option<&'e PathBuf> {
-    let parent_of = |dir: &OwnedFd| openat(dir, c"..", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok();
-    let mut child = identity(dir)?;
+///
+/// Fails if an ancestor cannot be examined, because that one could be excluded.
+fn nearest_excluded_ancestor<'e>(dir: &OwnedFd, excluded: &'e Excluded) -> Result<Option<&'e PathBuf>, Errno> {
+    if excluded.is_empty() {
+        return Ok(None);
+    }
+    let parent_of = |dir: &OwnedFd| openat(dir, c"..", OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+    let identity_of = |dir: &OwnedFd| fstat(dir).map(|stat| (stat.st_dev, stat.st_ino));
+    let mut child = identity_of(dir)?;
     let mut ancestor = parent_of(dir)?;
     loop {
-        let current = identity(&ancestor)?;
+        let current = identity_of(&ancestor)?;
         // `/` is its own parent.
         if current == child {
-            return None;
+            return Ok(None);
         }
         if let Some(path) = excluded.get(&current) {
-            return Some(path);
+            return Ok(Some(path));
         }
         child = current;
         ancestor = parent_of(&ancestor)?;
@@ -167,4 +175,17 @@ fn nearest_excluded_ancestor<'e>(dir: &OwnedFd, excluded: &'e Excluded) -> Optio
 
 fn identity(dir: &OwnedFd) -> Option<(u64, u64)> {
     fstat(dir).ok().map(|Stat { st_dev, st_ino, .. }| (st_dev, st_ino))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ancestor_that_cannot_be_opened_is_an_error() {
+        // A regular file has no `..`, whichever user runs the test.
+        let file = OwnedFd::from(tempfile::tempfile().unwrap());
+        let excluded = Excluded::from([((0, 0), PathBuf::from("/state"))]);
+        assert_eq!(nearest_excluded_ancestor(&file, &excluded), Err(Errno::NOTDIR));
+    }
 }

@@ -115,7 +115,8 @@ impl Replay {
     /// Reads the next window of log entries. It is empty if the log was purged during the check.
     fn read_window(&self, log: &LogStore) -> io::Result<Window> {
         let (mut window, mut next, mut bytes) = (Window::default(), self.next, 0);
-        let (mut rows, mut has_merge) = (Slice::rows_in(&self.state), false);
+        let mut rows = Slice::rows_in(&self.state);
+        let mut needs_whole_state = false;
         while next <= self.response.applied_index {
             let batch = log.read_batch(next, self.response.applied_index + 1)?;
             if batch.is_empty() {
@@ -129,12 +130,12 @@ impl Replay {
                 let commands = || entry.iter().flat_map(|entry| &entry.commands);
                 rows += commands().map(Slice::rows_added_by).sum::<u64>();
                 let is_sliced = rows > self.limits.rows;
-                if is_sliced && has_merge {
-                    return Ok(window); // a window with a merge must fit into one slice
+                if is_sliced && needs_whole_state {
+                    return Ok(window); // this window must fit into one slice
                 }
-                has_merge |= commands().any(SliceCheck::needs_whole_state);
+                needs_whole_state |= commands().any(SliceCheck::needs_whole_state);
                 let can_follow = commands().all(|command| SliceCheck::can_follow(&self.state, command));
-                if (is_sliced && has_merge) || !can_follow {
+                if (is_sliced && needs_whole_state) || !can_follow {
                     return Ok(Window { barrier: entry, ..window });
                 }
                 // A small command takes several times its encoded size in memory, so its own size counts too.

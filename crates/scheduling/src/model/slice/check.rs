@@ -5,8 +5,8 @@ use types::Tenant;
 
 use super::{Slice, SliceTotals, commands::Effect};
 use crate::{
-    ApprovalCommand, CellCommand, Command, CompactionCommand, CompactionResult, Corpus, Event, MoveStep, Stamp, State,
-    Work, model::Model,
+    ApprovalCommand, CellCommand, Command, CompactionCommand, CompactionResult, Corpus, Event, ExistingMatches,
+    MoveStep, QueryChange, Stamp, State, Work, model::Model,
 };
 
 /// Checks one slice of the state against a reference model. Commands applied to the whole state are replayed on both
@@ -51,9 +51,14 @@ impl SliceCheck {
         )
     }
 
-    /// Returns whether `command` begins or commits a segment merge. Such a command can be replayed only on the whole
-    /// state, not on a smaller slice.
+    /// Returns whether `command` can be replayed only on the whole state, not on a smaller slice.
+    ///
+    /// The sources of a segment merge belong to several slices. The horizon of a quietly deployed query depends on its
+    /// progress in all segments.
     pub fn needs_whole_state(command: &Command) -> bool {
+        if let Command::Query(query) = command {
+            return matches!(query.change, QueryChange::Deploy { existing: ExistingMatches::Quiet { .. }, .. });
+        }
         if let Command::GrantLeases { grants } = command {
             return grants.iter().any(|grant| matches!(grant.work, Work::Compact { .. }));
         }

@@ -10,8 +10,8 @@
 //! An outbox cannot be divided. Each slice starts with an empty outbox and checks only the entries for its own results.
 //! Alert deliveries and replays are therefore checked only if the state fits into one slice.
 //!
-//! Merges have the same restriction, because their sources belong to several slices. In a larger state, the check
-//! restarts after each merge, from the state that the merge produced.
+//! Merges and quiet deployments of queries have the same restriction, because they read several slices. In a larger
+//! state, the check restarts after each of them, from the state that it produced.
 //!
 //! Chains also span slices. A slice ignores endings and comparisons, so step 2 skips the triage of tenants with chains.
 

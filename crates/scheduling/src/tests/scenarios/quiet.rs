@@ -395,6 +395,16 @@ fn deployed_query_covers_only_the_part_of_a_first_listing_that_it_has_searched()
 }
 
 #[test]
+fn deploying_a_query_during_a_first_listing_is_no_inconsistency() {
+    let (mut scenario, lease) = being_listed();
+    start_query(&mut scenario);
+    append(&mut scenario, lease, 0);
+    scenario.wait_ms(1);
+    deploy_quietly(&mut scenario);
+    crate::tests::slices::assert_slices_agree(&scenario.log);
+}
+
+#[test]
 fn activated_report_covers_only_the_part_of_a_first_listing_that_it_has_searched() {
     let (mut scenario, lease) = being_listed();
     let report = add_report(&mut scenario, true);

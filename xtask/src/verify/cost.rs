@@ -26,14 +26,14 @@ fn cost_of_step(step: Step) -> Cost {
     let (busy, waiting) = match step {
         Step::Bench => (120.0, 0.0),
         Step::Upgrade => (20.0, 20.0),
-        Step::System => (760.0, 110.0),
+        Step::System => (950.0, 110.0),
         Step::Spark => (120.0, 0.0),
-        Step::Browser => (540.0, 60.0),
+        Step::Browser => (1100.0, 100.0),
         Step::Schemathesis => (100.0, 0.0),
-        Step::Kubernetes => (780.0, 180.0),
+        Step::Kubernetes => (1100.0, 330.0),
         // A cluster and the shortest timeout. The tests' runner starts only those that fit.
         Step::Faults => (180.0, 300.0),
-        Step::Simulations => (850.0, 0.0),
+        Step::Simulations => (2100.0, 0.0),
         // Includes compiling Dragnet's own crates.
         Step::Fuzz => (240.0, 130.0),
         _required => (0.0, 0.0),

@@ -250,8 +250,8 @@ install_ui_tools() {
     local lock=web/ui/package-lock.json marker=web/ui/node_modules/.installed found
     ! cmp -s "$lock" "$marker" || return 0
     found=$(node --version)
-    at_least "${found#v}" 20.19 ||
-        fail "Node.js 20.19 or newer is needed by the checks of the web UI, this is ${found#v}: see https://nodejs.org/en/download"
+    at_least "${found#v}" 26 ||
+        fail "Node.js 26 or newer is needed by the checks of the web UI, this is ${found#v}: see https://nodejs.org/en/download"
     say "installing the web UI's npm packages"
     npm ci --prefix web/ui --prefer-offline --ignore-scripts --no-audit --no-fund --silent || fail "npm could not install $lock"
     cp "$lock" "$marker"
@@ -261,9 +261,11 @@ install_ui_tools() {
 install_python_tools() { # NAME REQUIREMENTS DESCRIPTION
     local venv=$tools/$1 requirements=$2
     ! { cmp -s "$requirements" "$venv/requirements.txt" && [ -x "$venv/bin/python" ]; } || return 0
-    local found
+    local found needed
+    needed=$(cat .python-version)
     found=$(python3 -c 'import platform; print(platform.python_version())')
-    at_least "$found" 3.11 || fail "Python 3.11 or newer is needed by the checks, this is $found"
+    at_least "$found" "$needed" ||
+        fail "Python $needed or newer is needed by the checks, this is $found: see https://www.python.org/downloads"
     say "installing $3"
     python3 -m venv --clear "$venv" &&
         "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --no-deps --requirement "$requirements" ||
@@ -337,23 +339,23 @@ END
     mvn --quiet --batch-mode dependency:copy-dependencies "-DoutputDirectory=$PWD" || fail "Maven could not download clamav-client"
 }
 
-# Spark uses the Java in JAVA_HOME if that is set. Debian 12's default is Java 17.
+# Spark uses the Java in JAVA_HOME if that is set.
 check_java() {
     local found
     found=$("${JAVA_HOME:+$JAVA_HOME/bin/}java" -version 2>&1 | sed -n 's/.* version "\([0-9.]*\).*/\1/p') || true
-    at_least "${found:-0}" 17 ||
-        fail "Java 17 or newer is needed by tests, this is ${found:-unknown}: install openjdk-17-jdk-headless and set JAVA_HOME"
+    at_least "${found:-0}" 25 ||
+        fail "Java 25 or newer is needed by tests, this is ${found:-unknown}: install a JDK, such as https://adoptium.net, and set JAVA_HOME"
 }
 
-# Any Go from 1.21 on fetches the newer one that a module asks for, if it is let: Debian's is not by itself. Debian 12 has an older one.
+# GOTOOLCHAIN=auto lets Go fetch a newer toolchain if a module asks for one. Debian's Go disables that by default.
 check_go() {
     have go || PATH=$PATH:/usr/local/go/bin
     export GOTOOLCHAIN=${GOTOOLCHAIN:-auto}
     local how="see https://go.dev/doc/install; unpacked to /usr/local/go, or anywhere on PATH before another, it is found"
-    have go || fail "Go 1.21 or newer is needed by tests, for an S3 server, a volume provisioner and Go clients: $how"
+    have go || fail "Go 1.27 or newer is needed by tests, for an S3 server, a volume provisioner and Go clients: $how"
     local found
     found=$(go env GOVERSION)
-    at_least "${found#go}" 1.21 || fail "Go 1.21 or newer is needed by tests, this is ${found#go}: $how"
+    at_least "${found#go}" 1.27 || fail "Go 1.27 or newer is needed by tests, this is ${found#go}: $how"
 }
 
 # Whether version $1 is at least version $2.

@@ -35,7 +35,7 @@ newest() {
     local version
     version=$(sed -n 's/.*k8s.io\/apiextensions-apiserver v0\.\([0-9.]*\).*/Kubernetes v1.\1/p' "$here/crd-validator/go.mod")
     PATH=$PATH:/usr/local/go/bin
-    command -v go >/dev/null || fail "Go 1.21 or newer is needed: see https://go.dev/doc/install"
+    command -v go >/dev/null || fail "Go 1.27 or newer is needed: see https://go.dev/doc/install"
     # Compiling takes most of the time, so nothing is optimized.
     GOTOOLCHAIN=${GOTOOLCHAIN:-auto} CGO_ENABLED=0 GOGC=400 go -C "$here/crd-validator" build \
         -buildvcs=false -trimpath -gcflags='all=-N -l -dwarf=false' -ldflags '-s -w' -o "$work/crd-validator"

@@ -17,8 +17,15 @@ runs:
         init-shell: none
     - uses: actions/setup-node@v5
       with:
-        node-version: 20
+        node-version: 26
         package-manager-cache: false
+    - uses: actions/setup-python@v6
+      with:
+        python-version-file: .python-version
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: 25
     - uses: actions/setup-go@v7
       with:
         go-version: stable

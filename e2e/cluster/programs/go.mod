@@ -1,3 +1,3 @@
 module dragnet.test/cluster
 
-go 1.21
+go 1.27.0

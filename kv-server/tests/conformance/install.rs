@@ -72,7 +72,7 @@ pub(crate) fn java() -> io::Result<Option<OsString>> {
         fetch.args(["--quiet", "--batch-mode", "--file"]).arg(files[0]).arg("dependency:copy-dependencies");
         run(fetch.arg(format!("-DoutputDirectory={}", libraries.display())))?;
         let mut compile = Command::new(&compiler);
-        compile.args(["--release", "17", "-classpath"]).arg(libraries.join("*"));
+        compile.args(["--release", "25", "-classpath"]).arg(libraries.join("*"));
         run(compile.arg("-d").arg(dir.join("classes")).args(&files[1..]))
     })?;
     Ok(Some(env::join_paths([dir.join("classes"), dir.join("libraries/*")]).map_err(io::Error::other)?))

@@ -1,6 +1,7 @@
 //! Computes MD5, SHA-1 and SHA-256 together, faster than one after another.
 //!
 //! - [`Lanes`] hashes up to eight messages at once, each in one lane of the CPU's vectors. It needs x86-64 with AVX2.
+//!   Where that is faster, it leaves SHA-256 to the SHA extensions, which advance two messages at once.
 //! - [`Stitched`] hashes a single message in little more than the time of MD5. It needs x86-64 with the SHA extensions.
 //!   Each step of MD5 waits for the one before it, and uses only a core's integer units. The SHA instructions use its
 //!   vector units. A core therefore runs all three at once if their instructions alternate, which is known as function

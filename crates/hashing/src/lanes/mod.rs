@@ -1,17 +1,15 @@
 //! Hashes several messages at once, each in one lane of the CPU's vectors.
 
+mod choice;
 mod rounds;
 #[cfg(target_arch = "x86_64")]
 mod x86;
 
-use std::{hint::black_box, sync::LazyLock};
-
+use self::choice::CHOICE;
 use crate::{BLOCK_BYTES, Block, CompressOne, Hashes, INITIAL, State, Stitched};
 
 /// Number of messages that are hashed at once.
 pub const LANES: usize = 8;
-/// Lanes are used only if this many messages make them faster. The rest of the gain pays for gathering the messages.
-const MAX_BREAK_EVEN: usize = 5;
 
 /// Adds blocks to the states of 1 to [`LANES`] messages. All get the same number of blocks.
 type CompressAll = fn(&mut [State], &[&[Block]]);
@@ -41,24 +39,14 @@ impl Default for Partial {
 impl Lanes {
     /// Returns the fastest implementation, or `None` if hashing one message at a time is about as fast on this CPU.
     ///
-    /// The first call times both ways for about 1 ms, because the speed of the SHA instructions varies widely.
+    /// The first call times each way, for about 1 ms in total, because the speed of the SHA instructions varies widely.
     pub fn detect() -> Option<Self> {
-        static DETECTED: LazyLock<Option<Lanes>> = LazyLock::new(|| {
-            let all = vector_code()?;
-            let one = single_code();
-            let break_even = measure_break_even(all, one);
-            (break_even <= MAX_BREAK_EVEN).then_some(Lanes { all, one, break_even })
-        });
-        *DETECTED
+        CHOICE.is_worthwhile.then_some(CHOICE.lanes)
     }
 
-    /// Returns an implementation even if it is not faster. Without vector code, it hashes one message at a time.
+    /// Like [`Self::detect`], but even if lanes gain nothing. Without vector code, it hashes one message at a time.
     pub fn forced() -> Self {
-        Self::detect().unwrap_or_else(|| Self {
-            all: vector_code().unwrap_or(compress_each),
-            one: single_code(),
-            break_even: MAX_BREAK_EVEN,
-        })
+        CHOICE.lanes
     }
 
     /// Returns the number of messages from which hashing them together is faster than one after another.
@@ -131,11 +119,12 @@ impl Lanes {
     }
 }
 
-fn vector_code() -> Option<CompressAll> {
+/// Returns the implementations that this CPU supports, without those that are known to be slower than another.
+fn vector_codes() -> Vec<CompressAll> {
     #[cfg(target_arch = "x86_64")]
-    return x86::avx512().or_else(x86::avx2);
+    return [x86::avx512().or_else(x86::avx2), x86::avx2_with_sha()].into_iter().flatten().collect();
     #[cfg(not(target_arch = "x86_64"))]
-    None
+    Vec::new()
 }
 
 fn single_code() -> CompressOne {
@@ -146,24 +135,6 @@ fn compress_each(states: &mut [State], blocks: &[&[Block]]) {
     for (state, blocks) in states.iter_mut().zip(blocks) {
         rounds::compress_one(state, blocks, blocks);
     }
-}
-
-/// Returns the smallest number of messages for which `all` takes less time than `one`.
-#[expect(clippy::disallowed_types, reason = "it measures the CPU, which a paused clock cannot")]
-fn measure_break_even(all: CompressAll, one: CompressOne) -> usize {
-    let blocks = [[0; BLOCK_BYTES]; 32];
-    // The shortest of several runs is one without an interruption, and with the vector units powered up.
-    let shortest = |run: &dyn Fn()| {
-        let timed = |_| {
-            let start = std::time::Instant::now();
-            run();
-            start.elapsed()
-        };
-        (0..16).map(timed).min().expect("there are runs")
-    };
-    let of_all = shortest(&|| all(black_box(&mut [INITIAL; LANES]), &[&blocks[..]; LANES]));
-    let of_one = shortest(&|| one(black_box(&mut { INITIAL }), &blocks, &blocks));
-    usize::try_from(of_all.as_nanos() / of_one.as_nanos().max(1) + 1).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]

@@ -145,6 +145,38 @@ fn round<W: Word, const ROUND: usize>(state: &mut State<W>, schedule: &impl Fn(u
     }
 }
 
+/// Adds one block to MD5 and SHA-1 only. `schedule` needs only the block's words.
+#[cfg(target_arch = "x86_64")]
+#[inline(always)]
+pub(super) fn compress_md5_and_sha1<W: Word>(state: &mut State<W>, schedule: &mut Schedule<W>) {
+    let mut next = *state;
+    // The compiler does not unroll a loop of this size, and the steps need constant positions.
+    macro_rules! groups {
+        ($($group:literal)*) => {$(
+            md5_and_sha1_group::<W, { $group / 4 }>(&mut next, schedule, $group);
+        )*};
+    }
+    groups!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);
+    add_to(&mut state.md5, &next.md5);
+    add_to(&mut state.sha1, &next.sha1);
+}
+
+/// Runs 4 steps of MD5 and 5 of SHA-1. SHA-1's schedule is expanded here, to fill the time in which MD5's steps wait.
+#[cfg(target_arch = "x86_64")]
+#[inline(always)]
+fn md5_and_sha1_group<W: Word, const ROUND: usize>(state: &mut State<W>, schedule: &mut Schedule<W>, group: usize) {
+    for offset in 0..5 {
+        if offset < 4 {
+            md5_step::<W, ROUND>(&mut state.md5, &|at| schedule[at], 4 * group + offset);
+        }
+        let step = 5 * group + offset;
+        if step >= 16 {
+            expand_sha1(&mut schedule[SHA1_START..], step);
+        }
+        sha1_step::<W, ROUND>(&mut state.sha1, schedule[SHA1_START + step]);
+    }
+}
+
 #[inline(always)]
 fn md5_step<W: Word, const ROUND: usize>(state: &mut [W; 4], schedule: &impl Fn(usize) -> W, step: usize) {
     let [a, b, c, d] = *state;

@@ -59,6 +59,13 @@ fn avx2_equals_the_libraries() {
 
 #[cfg(target_arch = "x86_64")]
 #[test]
+fn avx2_with_sha_equals_the_libraries() {
+    let Some(all) = x86::avx2_with_sha() else { return testkit::skip_for_cpu("AVX2 or the SHA extensions") };
+    assert_equals_the_libraries(all, 1);
+}
+
+#[cfg(target_arch = "x86_64")]
+#[test]
 fn avx512_equals_the_libraries() {
     let Some(all) = x86::avx512() else { return testkit::skip_for_cpu("AVX-512VL") };
     assert_equals_the_libraries(all, 1);

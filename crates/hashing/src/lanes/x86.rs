@@ -42,17 +42,41 @@ pub(super) fn avx2() -> Option<CompressAll> {
     Some(|states, blocks| unsafe { enabled(states, blocks) })
 }
 
+/// Returns code that computes MD5 and SHA-1 in lanes, and then SHA-256 with the SHA instructions.
+///
+/// SHA-256 would be most of the lanes' work. The two passes cannot be stitched; see [`crate::x86`].
+pub(super) fn avx2_with_sha() -> Option<CompressAll> {
+    if !is_x86_feature_detected!("avx2") || !crate::x86::is_supported() {
+        return None;
+    }
+    // SAFETY: the CPU has the features that both functions need.
+    Some(|states, blocks| unsafe {
+        compress_md5_and_sha1(states, blocks);
+        crate::x86::compress_sha256_in_pairs(states, blocks);
+    })
+}
+
+#[target_feature(enable = "avx2")]
+fn compress_md5_and_sha1(states: &mut [State], blocks: &[&[Block]]) {
+    let mut vectors = gather(states);
+    let lanes: [&[Block]; LANES] = array::from_fn(|lane| blocks[lane % blocks.len()]);
+    let mut schedule = [Vector::splat(0); SCHEDULE_WORDS];
+    for number in 0..blocks[0].len() {
+        load(&mut schedule, &lanes, number);
+        rounds::compress_md5_and_sha1(&mut vectors, &mut schedule);
+    }
+    scatter(vectors, states);
+    // The SHA instructions are slow while the upper half of any vector register is in use.
+    _mm256_zeroupper();
+}
+
 /// Must be inlined into a function that enables AVX2.
 ///
 /// A third of the work is the message schedules, which do not depend on earlier blocks. With 4 messages or fewer, the
 /// idle lanes therefore compute those of the following blocks.
 #[inline(always)]
 fn compress(states: &mut [State], blocks: &[&[Block]]) {
-    let mut columns = State { md5: [[0; LANES]; 4], sha1: [[0; LANES]; 5], sha256: [[0; LANES]; 8] };
-    for (lane, state) in states.iter_mut().enumerate() {
-        columns.words().zip(state.words()).for_each(|(column, word)| column[lane] = *word);
-    }
-    let mut vectors = columns.map(Vector::new);
+    let mut vectors = gather(states);
     let count = blocks[0].len();
     let blocks_at_once = LANES / blocks.len();
     let lanes: [&[Block]; LANES] =
@@ -70,6 +94,22 @@ fn compress(states: &mut [State], blocks: &[&[Block]]) {
             rounds::compress(&mut vectors, &|at| Vector::new(shifted[at]));
         }
     }
+    scatter(vectors, states);
+}
+
+/// Puts each state into a lane.
+#[inline(always)]
+fn gather(states: &mut [State]) -> State<Vector> {
+    let mut columns = State { md5: [[0; LANES]; 4], sha1: [[0; LANES]; 5], sha256: [[0; LANES]; 8] };
+    for (lane, state) in states.iter_mut().enumerate() {
+        columns.words().zip(state.words()).for_each(|(column, word)| column[lane] = *word);
+    }
+    columns.map(Vector::new)
+}
+
+/// Replaces each state with that of its lane.
+#[inline(always)]
+fn scatter(vectors: State<Vector>, states: &mut [State]) {
     let mut columns = vectors.map(Vector::lanes);
     for (lane, state) in states.iter_mut().enumerate() {
         columns.words().zip(state.words()).for_each(|(column, word)| *word = column[lane]);
@@ -109,7 +149,7 @@ fn load(schedule: &mut Schedule<Vector>, lanes: &[&[Block]; LANES], number: usiz
     }
 }
 
-/// One word of each lane. Only [`compress`] uses this type, so its methods run only on a CPU with AVX2.
+/// One word of each lane. Its methods are called only from functions that enable AVX2.
 #[derive(Clone, Copy)]
 struct Vector(__m256i);
 

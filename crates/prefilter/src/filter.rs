@@ -11,6 +11,7 @@ use crate::{
     bit_set::BitSet,
     byte_frequency::fold,
     simd::{CACHE_LINE_BYTES, InstructionSet, Lanes, SimdTask},
+    sparse::Marks,
     stats::SAMPLE_INTERVAL,
     window::{self, Anchor, SHAPES},
     window_bitmap::{self, CHUNK_BYTES, Folded, LANE_BYTES, OVERREAD_BYTES, ROW_BYTES, WindowBitmap},
@@ -24,6 +25,8 @@ pub(crate) struct Scratch {
     /// Buffers for the positions at which the Bloom filter reports a possible match. Long and short windows have
     /// separate buffers.
     candidates: [Candidates; SHAPES.len()],
+    /// Buffers of the sparse search.
+    pub(crate) marks: Marks,
     /// Number of chunks searched, across all files.
     chunks: u32,
     /// Sampled filter hits in the last file. See [`FileSample::hits`](crate::stats::FileSample::hits).
@@ -31,7 +34,7 @@ pub(crate) struct Scratch {
 }
 
 /// Maximum number of filter hits recorded per file.
-const MAX_HITS: usize = 1 << 16;
+pub(crate) const MAX_HITS: usize = 1 << 16;
 
 /// A file position whose bytes passed the Bloom filter, so that a literal may occur there.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,9 +52,17 @@ impl Scratch {
         Box::new(Self {
             folded: [0; CHUNK_BYTES + OVERREAD_BYTES],
             candidates: [[Candidate::default(); CHUNK_BYTES / 2]; SHAPES.len()],
+            marks: Marks::new(),
             chunks: 0,
             hits: Vec::new(),
         })
+    }
+
+    /// Counts a chunk, and returns whether its hits should be recorded.
+    #[inline]
+    pub(crate) fn start_chunk(&mut self) -> bool {
+        self.chunks = self.chunks.wrapping_add(1);
+        self.chunks.is_multiple_of(SAMPLE_INTERVAL)
     }
 }
 
@@ -328,7 +339,7 @@ impl<F: FnMut(u32, usize)> SimdTask for Search<'_, F> {
 
     #[inline(always)]
     fn run<L: Lanes>(self, lanes: L) {
-        let Self { filter, file, scratch: Scratch { folded, candidates, chunks, hits }, mut report } = self;
+        let Self { filter, file, scratch: Scratch { folded, candidates, chunks, hits, .. }, mut report } = self;
         let [long, short] = &filter.tables;
         hits.clear();
         for start in (0..file.len()).step_by(CHUNK_BYTES) {

@@ -40,6 +40,20 @@ impl Finder {
         Self { steps: StepBudget(bytes.saturating_mul(64).saturating_add(1 << 16)), simd, rarity: None }
     }
 
+    pub(crate) fn simd(&self) -> InstructionSet {
+        self.simd
+    }
+
+    /// Returns the byte frequencies of `file`, or of the input of an earlier search.
+    pub(crate) fn rarity(&mut self, file: &[u8]) -> &Rarity {
+        self.rarity.get_or_insert_with(|| Rarity::of_file(file))
+    }
+
+    /// Like [`Self::contains`], with probes that the caller has chosen from the literal.
+    pub(crate) fn contains_probed(&mut self, literal: &Literal, probes: Probes, file: &[u8]) -> bool {
+        self.first_probed(literal, probes, file, |_, _| true).is_some()
+    }
+
     /// Returns whether the literal may occur in the file.
     pub(crate) fn contains(&mut self, literal: &Literal, file: &[u8]) -> bool {
         self.lower_bound(literal, file).is_some()
@@ -54,7 +68,7 @@ impl Finder {
     /// Returns whether the fragments of a pattern (`pieces`) may occur in the file with the required gaps between them.
     pub(crate) fn contains_pieces(&mut self, pieces: &[Piece], file: &[u8]) -> bool {
         // Search for the most selective piece, then check the others around it.
-        let rarity = self.rarity.get_or_insert_with(|| Rarity::of_file(file));
+        let rarity = self.rarity(file);
         let known = |index: &usize| {
             let Literal { bytes, mask } = &pieces[*index].literal;
             bytes.iter().zip(mask).map(|(byte, mask)| rarity.selectivity(*byte, *mask)).sum::<u32>()
@@ -73,14 +87,24 @@ impl Finder {
         &mut self,
         literal: &Literal,
         file: &[u8],
+        accept: impl FnMut(usize, &mut StepBudget) -> bool,
+    ) -> Option<usize> {
+        let probes = Probes::new(literal, self.rarity(file));
+        self.first_probed(literal, probes, file, accept)
+    }
+
+    fn first_probed(
+        &mut self,
+        literal: &Literal,
+        probes: Probes,
+        file: &[u8],
         mut accept: impl FnMut(usize, &mut StepBudget) -> bool,
     ) -> Option<usize> {
-        let Self { steps, simd, rarity } = self;
+        let Self { steps, simd, .. } = self;
         if steps.spend(file.len()).is_none() {
             return Some(0);
         }
         let last = file.len().checked_sub(literal.len())?;
-        let probes = Probes::new(literal, rarity.get_or_insert_with(|| Rarity::of_file(file)));
         let verify = |at| steps.spend(VERIFY_STEPS).is_none() || literal.matches_at(file, at) && accept(at, steps);
         simd.run(Search { probes, file, last, verify })
     }
@@ -123,7 +147,7 @@ impl PieceMatcher<'_> {
 }
 
 /// One masked byte of a literal, and its offset.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Probe {
     at: usize,
     byte: u8,
@@ -141,10 +165,11 @@ impl Probe {
 }
 
 /// The rarest bytes of a literal. Where all of them match, the whole literal usually matches too.
-struct Probes([Probe; 4]);
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Probes([Probe; 4]);
 
 impl Probes {
-    fn new(literal: &Literal, rarity: &Rarity) -> Self {
+    pub(crate) fn new(literal: &Literal, rarity: &Rarity) -> Self {
         // The best probes so far with their scores, best first.
         let mut best = [(0, Probe::default()); 4];
         for (at, (&byte, &mask)) in literal.bytes.iter().zip(&literal.mask).enumerate() {

@@ -8,6 +8,8 @@
 //! The prefilter may report false positives but never false negatives. A typical file triggers a few of 10,000 units
 //! and satisfies none of their preconditions. The caller runs the engine on the candidates.
 //!
+//! For a few rules, a faster sparse search takes the place of the filter.
+//!
 //! Literals that the filter does not cover are searched for one at a time. All units share a budget for these searches,
 //! so no ruleset can make the prefilter slower than the engine.
 //!
@@ -36,6 +38,7 @@ mod sequence;
 pub mod signer;
 mod simd;
 mod small_set;
+mod sparse;
 mod stats;
 mod triggers;
 mod unplanned;
@@ -243,10 +246,11 @@ impl Search<'_> {
         units.clear();
         self.last_hashes.clear();
         let (prefilter, kind) = (self.prefilter, FileKind::detect(file));
-        // The search for a single literal is as fast as this test, and would only repeat it.
-        let is_single = || matches!(&prefilter.state(kind, 0).plan.borrow().search, LiteralSearch::Separately(few) if few.len() == 1);
-        if let Some(fast) = prefilter.small_set(kind)
-            && !is_single()
+        // This test pays off only if it is faster than the plan's own search.
+        let is_plan_faster = || prefilter.state(kind, 0).plan.borrow().search.beats_teddy();
+        if !prefilter.defers_plan(kind)
+            && !is_plan_faster()
+            && let Some(fast) = prefilter.small_set(kind)
             && !progress.any_window(file, || fast.overlap(), |window| fast.may_match(window))
         {
             return;
@@ -310,15 +314,8 @@ impl Search<'_> {
         let longest = || literals.iter().map(rules::Literal::len).max().unwrap_or(0);
         progress.any_window(file, longest, |window| {
             match &current.search {
-                LiteralSearch::Together(filter) => filter.mark_present(window, literals, *simd, scratch, found),
-                LiteralSearch::Separately(few) => {
-                    scratch.hits.clear();
-                    for literal in few {
-                        if !found.contains(*literal) && finder.contains(&literals[*literal as usize], window) {
-                            found.insert(*literal);
-                        }
-                    }
-                }
+                LiteralSearch::General(filter) => filter.mark_present(window, literals, *simd, scratch, found),
+                LiteralSearch::Sparse(sparse) => sparse.mark_present(window, literals, &mut finder, scratch, found),
             }
             false
         });
@@ -359,6 +356,7 @@ impl Search<'_> {
 
 #[cfg(test)]
 mod tests {
+    use testkit::Rng;
     use types::RulesetSource;
 
     use super::*;
@@ -384,20 +382,76 @@ mod tests {
         }
     }
 
+    /// Returns random rules of the form `N of them`, and the `N` and the strings of each.
+    fn random_rules(rng: &mut Rng, count: usize) -> (String, Vec<(usize, Vec<String>)>) {
+        let min_bytes = rng.pick(&[3, 5, 7, 12]);
+        let mut text = String::new();
+        let mut rules = Vec::new();
+        for number in 0..count {
+            let mut strings = Vec::new();
+            text += &format!("rule r{number:03} {{ strings:");
+            for _ in 0..=rng.index(4) {
+                let bytes = if rng.one_in(20) { 4 } else { min_bytes + rng.index(10) };
+                let string: String = (0..bytes).map(|_| char::from(b'a' + rng.byte() % 26)).collect();
+                text += &format!(" $ = \"{string}\"{}", rng.pick(&["", "", " wide ascii"]));
+                strings.push(string);
+            }
+            let needed = 1 + rng.index(strings.len());
+            text += &format!(" condition: {needed} of them }}\n");
+            rules.push((needed, strings));
+        }
+        (text, rules)
+    }
+
+    #[test]
+    fn candidates_of_a_few_rules_are_exactly_those_that_match() {
+        let mut rng = Rng::new(testkit::seed());
+        let texts = TextVariables { file_name: b"", file_path: b"", extension: b"", owner: b"" };
+        for round in 0..testkit::budget(30, 1000) {
+            let (text, rules) = random_rules(&mut rng, [1, 2, 5, 20, 60][round % 5]);
+            let source = RulesetSource { namespace: "n".to_owned(), text };
+            let prefilter =
+                Prefilter::new([&Arc::new(rules::program(&rules::split(vec![source]), None).units)].into_iter());
+            let mut search = prefilter.search();
+            // The plan may be rebuilt from the 16th file on.
+            for _ in 0..40 {
+                let mut file = "-".repeat(rng.index(9000));
+                let (_, strings) = &rules[rng.index(rules.len())];
+                for string in strings {
+                    if rng.percent(70) {
+                        file += &format!("{}{string}", "-".repeat(1 + rng.index(16)));
+                    }
+                }
+                let matches = |unit: &usize| {
+                    let (needed, strings) = &rules[*unit];
+                    strings.iter().filter(|string| file.contains(*string)).count() >= *needed
+                };
+                let expected: Vec<_> = (0..rules.len()).filter(matches).collect();
+                let mut units = Vec::new();
+                search.candidates(file.as_bytes(), texts, &mut units);
+                assert_eq!(units, expected, "round {round}");
+                if let Some(fast) = prefilter.small_set(FileKind::Other) {
+                    assert!(expected.is_empty() || fast.may_match(file.as_bytes()), "round {round}");
+                }
+            }
+        }
+    }
+
     #[test]
     fn searches_separately_only_if_that_can_change_the_result() {
-        // The 4 rare literals share the multi-literal filter.
+        // The long literals share one search.
         let text = r#"rule r {
-            strings: $trigger = "xmrig-trigger-jq" $a = "a1" $b = "b2" $c = "c3" $d = "d4" $x = "zqxj" $y = "jxqz"
-                     $z = "qjzx"
-            condition: $trigger and ($a or $b) and ($c and $x or $d and $y and $z)
+            strings: $trigger = "xmrig-trigger-jq" $other = "other-trigger-jq" $a = "a1" $b = "b2" $c = "c3" $d = "d4"
+                     $x = "zqxj-zqxj-zqxj" $y = "jxqz-jxqz-jxqz" $z = "qjzx-qjzx-qjzx"
+            condition: ($trigger or $other) and ($a or $b) and ($c and $x or $d and $y and $z)
         }"#;
         let source = RulesetSource { namespace: "n".to_owned(), text: text.to_owned() };
         let prefilter =
             Prefilter::new([&Arc::new(rules::program(&rules::split(vec![source]), None).units)].into_iter());
         let mut search = prefilter.search();
         let texts = TextVariables { file_name: b"", file_path: b"", extension: b"", owner: b"" };
-        for (content, searches, candidates) in [("a1 c3", 0, 0), ("a1 c3 zqxj", 2, 1), ("a1 d4 zqxj", 2, 0)] {
+        let cases = [("a1 c3", 0, 0), ("a1 c3 zqxj-zqxj-zqxj", 2, 1), ("a1 d4 zqxj-zqxj-zqxj", 2, 0)];
+        for (content, searches, candidates) in cases {
             let mut units = Vec::new();
             search.candidates(format!("xmrig-trigger-jq {content}").as_bytes(), texts, &mut units);
             assert_eq!((search.single_searches.len(), units.len()), (searches, candidates), "{content}");

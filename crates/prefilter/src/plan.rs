@@ -8,6 +8,7 @@ use crate::{
     catalog::Catalog,
     filter::Filter,
     kind::FileClass,
+    sparse::{self, Need, SparseSearch, Wanted},
     stats::AdaptiveStats,
     triggers::{Choice, TriggerChooser},
     window::Anchor,
@@ -21,14 +22,43 @@ use crate::{
 const RARE_FREQUENCY: f64 = 2e-5;
 const MAX_ENTRIES: usize = 8;
 
-/// Up to this many literals, a pass for each is faster than the multi-literal filter.
-const MAX_SEPARATE: usize = 3;
+/// The expected share of the input that is searched for a literal that is not a trigger, if its unit has triggers and
+/// if it has none. The observed share applies if it is larger.
+const TRIGGERED_SHARE: f64 = 0.01;
+const UNTRIGGERED_SHARE: f64 = 0.3;
 
 /// The search for the literals that are needed for every file.
 #[derive(Debug)]
 pub(crate) enum LiteralSearch {
-    Together(Box<Filter>),
-    Separately(Vec<u32>),
+    General(Box<Filter>),
+    Sparse(Box<SparseSearch>),
+}
+
+impl LiteralSearch {
+    /// Chooses a search for the literals in `in_filter`, and removes those that it leaves to single-literal searches.
+    fn new(catalog: &Catalog, stats: &AdaptiveStats, needs: &[Need], in_filter: &mut [bool]) -> Self {
+        let literals = catalog.literals();
+        let numbers = in_filter.iter().zip(0..).filter(|(in_filter, _)| **in_filter).map(|(_, literal)| literal);
+        let want = |literal: u32| {
+            let need = needs[literal as usize].max(Need::Sometimes(stats.searched_share(literal)));
+            Wanted { literal, need, hit_rate: stats.hit_rate(literal) }
+        };
+        let wanted: Vec<_> = numbers.clone().map(want).collect();
+        if let Some(sparse) = sparse::cheapest(&wanted, literals) {
+            in_filter.fill(false);
+            for literal in sparse.literals() {
+                in_filter[literal as usize] = true;
+            }
+            return Self::Sparse(Box::new(sparse));
+        }
+        let anchored = |literal| Some((literal, &literals[literal as usize], catalog.anchor(literal)?));
+        Self::General(Box::new(Filter::new(numbers.filter_map(anchored))))
+    }
+
+    /// See [`SparseSearch::beats_teddy`].
+    pub(crate) fn beats_teddy(&self) -> bool {
+        matches!(self, Self::Sparse(sparse) if sparse.beats_teddy)
+    }
 }
 
 #[derive(Debug)]
@@ -48,6 +78,7 @@ impl Plan {
     pub(crate) fn new(catalog: &Catalog, class: FileClass, stats: &AdaptiveStats) -> Self {
         let literals = catalog.literals();
         let mut in_filter = vec![false; literals.len()];
+        let mut needs = vec![Need::Sometimes(TRIGGERED_SHARE); literals.len()];
         let (mut triggered, mut untriggered) = (Vec::new(), Vec::new());
         let mut chooser = TriggerChooser::new(catalog, class, stats);
         for (index, unit) in (0..catalog.units()).zip(0..) {
@@ -61,27 +92,18 @@ impl Plan {
             }
             if triggers.is_none() {
                 untriggered.push(unit);
+                for &literal in used {
+                    needs[literal as usize] = needs[literal as usize].max(Need::Sometimes(UNTRIGGERED_SHARE));
+                }
             }
             for &literal in triggers.unwrap_or_default() {
                 in_filter[literal as usize] = true;
+                needs[literal as usize] = Need::Always;
                 triggered.push((literal, unit));
             }
         }
-        let anchored = in_filter.iter().zip(0..).filter(|(in_filter, _)| **in_filter);
-        let anchored =
-            anchored.filter_map(|(_, literal)| Some((literal, &literals[literal as usize], catalog.anchor(literal)?)));
-        let mut few: Vec<_> = anchored.clone().map(|(literal, ..)| literal).take(MAX_SEPARATE + 1).collect();
-        let search = if few.len() <= MAX_SEPARATE {
-            // The other literals are searched for only if a unit needs them.
-            for other in few.extract_if(.., |literal| triggered.iter().all(|(trigger, _)| trigger != literal)) {
-                in_filter[other as usize] = false;
-            }
-            LiteralSearch::Separately(few)
-        } else {
-            LiteralSearch::Together(Box::new(Filter::new(anchored)))
-        };
         Self {
-            search,
+            search: LiteralSearch::new(catalog, stats, &needs, &mut in_filter),
             in_filter,
             triggered: UnitsByLiteral::new(literals.len(), &triggered),
             untriggered,

@@ -4,7 +4,7 @@
 const COMMON: &[u8] = b"\0\xff \x01e\x48t\x8b\x89aoin\x02srhl\x04dcumfpgwybvk./_-ETAOINSRLDCU";
 /// Files smaller than this are assumed to have typical byte frequencies. Measuring their own would not pay off, because
 /// it takes as long as searching about 100 KiB.
-const MIN_SAMPLED_BYTES: usize = 256 << 10;
+pub(crate) const MIN_SAMPLED_BYTES: usize = 256 << 10;
 /// Byte frequencies are measured from `SAMPLES` evenly spaced samples of the file. Each sample is `SAMPLE_BYTES` long.
 const SAMPLES: usize = 256;
 const SAMPLE_BYTES: usize = 16;

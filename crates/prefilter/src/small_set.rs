@@ -1,15 +1,22 @@
-//! Searches for a small set of literals with SIMD.
+//! Rules out files that contain none of a small set of literals.
 //!
-//! This search suits scans with few rules, such as a rescan with one changed rule. It is 10 times as fast as the
-//! general filter, which is designed for thousands of literals.
+//! This test suits scans with few rules, such as a rescan with one changed rule. The caller can apply it to one chunk
+//! of a file at a time. It uses `memmem`, a sparse search or Teddy, whichever is likely to be fastest.
 
-use std::collections::BTreeSet;
+use std::{cell::RefCell, collections::BTreeSet};
 
 use aho_corasick::packed::Searcher;
 use memchr::memmem::Finder;
 use rules::Literal;
 
-use crate::byte_frequency::{fold_byte, frequency};
+use crate::{
+    bit_set::BitSet,
+    byte_frequency::{fold_byte, frequency},
+    filter::Scratch,
+    find,
+    simd::InstructionSet,
+    sparse::{self, Need, SparseSearch, Wanted},
+};
 
 /// Maximum number of patterns in one searcher.
 const MAX_PATTERNS: usize = 64;
@@ -37,18 +44,56 @@ pub struct SmallSetSearcher {
 enum Search {
     One(Box<Finder<'static>>),
     Several(Searcher),
+    Sparse(Box<Sparse>),
+}
+
+/// A sparse search for whole literals, with its buffers.
+#[derive(Debug)]
+struct Sparse {
+    search: SparseSearch,
+    literals: Vec<Literal>,
+    simd: InstructionSet,
+    scratch: RefCell<Box<Scratch>>,
+    found: RefCell<BitSet>,
+}
+
+impl Sparse {
+    /// Returns `None` if Teddy is likely to be faster.
+    fn new(literals: &[&Literal]) -> Option<Self> {
+        let literals: Vec<_> = literals.iter().copied().cloned().collect();
+        let want = |literal| Wanted { literal, need: Need::Always, hit_rate: 0.0 };
+        let wanted: Vec<_> = (0..).take(literals.len()).map(want).collect();
+        let search = sparse::cheapest(&wanted, &literals).filter(|search| search.beats_teddy)?;
+        let found = BitSet::new(literals.len()).into();
+        Some(Self { search, literals, simd: InstructionSet::widest(), scratch: Scratch::new().into(), found })
+    }
+
+    fn may_match(&self, bytes: &[u8]) -> bool {
+        let mut found = self.found.borrow_mut();
+        found.clear();
+        let mut finder = find::Finder::for_file(bytes.len(), self.simd);
+        self.search.mark_present(bytes, &self.literals, &mut finder, &mut self.scratch.borrow_mut(), &mut found);
+        !found.members().is_empty()
+    }
 }
 
 impl SmallSetSearcher {
     /// Builds a searcher. Returns `None` if there are no patterns or too many, if a literal has no usable substring, or
     /// if the CPU lacks the required instructions.
     pub(crate) fn new<'l>(literals: impl Iterator<Item = &'l Literal>) -> Option<Self> {
+        let literals: Vec<_> = literals.collect();
         let mut texts = BTreeSet::new();
-        for literal in literals {
+        for literal in &literals {
             texts.extend(rarest_substring(literal)?);
             if texts.len() > MAX_PATTERNS {
                 return None;
             }
+        }
+        if texts.len() > 1
+            && let Some(sparse) = Sparse::new(&literals)
+        {
+            let longest = sparse.literals.iter().map(Literal::len).max()?;
+            return Some(Self { search: Search::Sparse(Box::new(sparse)), longest });
         }
         let longest = texts.iter().map(Vec::len).max()?;
         let search = match texts.first() {
@@ -63,6 +108,7 @@ impl SmallSetSearcher {
         match &self.search {
             Search::One(finder) => finder.find(bytes).is_some(),
             Search::Several(searcher) => searcher.find(bytes).is_some(),
+            Search::Sparse(sparse) => sparse.may_match(bytes),
         }
     }
 
@@ -124,6 +170,19 @@ mod tests {
             let wide: Vec<u8> = text.bytes().flat_map(|byte| [byte, 0]).collect();
             let [pattern] = &patterns(&wide)[..] else { panic!("{text} has several patterns") };
             assert_ne!(pattern[0], 0, "{text}");
+        }
+    }
+
+    #[test]
+    fn sparse_search_finds_a_literal_that_spans_two_chunks() {
+        let texts = ["lantern-moth-of-the-north", "quartz-jackdaw-42", "vexing-zebra-quiz"];
+        let literals = texts.map(|text| Literal { bytes: text.into(), mask: vec![0xff; text.len()] });
+        let searcher = SmallSetSearcher::new(literals.iter()).unwrap();
+        assert!(matches!(searcher.search, Search::Sparse(_)));
+        let file = format!("{0}{1}{0}", "-".repeat(30), texts[0]).into_bytes();
+        for cut in 30..file.len() {
+            assert!(searcher.may_match(&file[..cut]) || searcher.may_match(&file[cut - searcher.overlap()..]), "{cut}");
+            assert!(!searcher.may_match(b"lantern-moth-of-the-south"));
         }
     }
 

@@ -94,6 +94,11 @@ impl AdaptiveStats {
             > frequency * self.positions() * to_f64(HIT_COST)
     }
 
+    /// Returns the cost of the literal's single-literal searches, as a share of one pass over all input.
+    pub(crate) fn searched_share(&self, literal: u32) -> f64 {
+        f64::from(self.counts[literal as usize].single_searches) * 1024.0 / self.positions()
+    }
+
     /// Returns the literal's observed filter hits per position.
     pub(crate) fn hit_rate(&self, literal: u32) -> f64 {
         f64::from(self.counts[literal as usize].hits) * f64::from(SAMPLE_INTERVAL) / self.positions()

@@ -117,13 +117,18 @@ impl WindowBitmap {
     }
 }
 
+/// Applies [`fold_byte`] to each byte of a vector.
+#[inline(always)]
+pub(crate) fn fold_words<L: Lanes>(lanes: L, words: L::Words) -> L::Words {
+    lanes.or(words, lanes.halve(lanes.and(words, lanes.splat(0x4040_4040))))
+}
+
 /// Writes a case-folded copy of `bytes` to the start of `folded`, and pads the last row with zeros. False matches in
 /// the padding are rejected later, when the whole literal is verified.
 #[inline(always)]
 pub(crate) fn fold_chunk<L: Lanes>(lanes: L, bytes: &[u8], folded: &mut Folded) {
     for (from, to) in bytes.chunks_exact(L::BYTES).zip(folded.chunks_exact_mut(L::BYTES)) {
-        let words = lanes.load(from);
-        lanes.store(lanes.or(words, lanes.halve(lanes.and(words, lanes.splat(0x4040_4040)))), to);
+        lanes.store(fold_words(lanes, lanes.load(from)), to);
     }
     let whole = bytes.len() / L::BYTES * L::BYTES;
     for (from, to) in bytes[whole..].iter().zip(&mut folded[whole..]) {

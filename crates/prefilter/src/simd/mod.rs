@@ -14,12 +14,13 @@ use std::array::from_fn;
 /// Number of vectors that the searches process in one step.
 pub(crate) const BATCH: usize = 4;
 pub(crate) const CACHE_LINE_BYTES: usize = 64;
+pub(crate) const MAX_VECTOR_BYTES: usize = 64;
 
 /// SIMD operations on vectors of 32-bit words. A value of an implementing type exists only if the CPU supports the
 /// required instructions.
 pub(crate) trait Lanes: Copy {
     type Words: Copy;
-    /// Vector size in bytes, at most 64.
+    /// Vector size in bytes, at most [`MAX_VECTOR_BYTES`].
     const BYTES: usize;
 
     /// Loads a vector from the start of `bytes`. Panics if the slice is too short.
@@ -32,6 +33,8 @@ pub(crate) trait Lanes: Copy {
     fn and(self, one: Self::Words, other: Self::Words) -> Self::Words;
     fn or(self, one: Self::Words, other: Self::Words) -> Self::Words;
     fn xor(self, one: Self::Words, other: Self::Words) -> Self::Words;
+    /// Interleaves the words with even indexes: `[one[0], other[0], one[2], other[2], ..]`.
+    fn even_words(self, one: Self::Words, other: Self::Words) -> Self::Words;
     /// Multiplies with wrapping.
     fn multiply(self, one: Self::Words, other: Self::Words) -> Self::Words;
     /// Multiplies each 16-bit half with `by`, and keeps the high 16 bits of the product.
@@ -44,6 +47,9 @@ pub(crate) trait Lanes: Copy {
     fn subtract_bytes(self, one: Self::Words, other: Self::Words) -> Self::Words;
     /// Gathers the table word selected by the high bits of each hash.
     fn gather(self, table: &Table, hashes: [Self::Words; BATCH]) -> [Self::Words; BATCH];
+    /// Gathers the table word selected by the high bits of each hash in the vector at the start of `hashes`. Panics if
+    /// the slice is too short.
+    fn look_up(self, table: &SmallTable, hashes: &[u8]) -> Self::Words;
     /// Hints that `items[at]` will be read soon. `at` may be out of bounds.
     fn prefetch<T>(self, items: &[T], at: usize);
     /// Returns one bit per word, set if the word contains all of `bits`.
@@ -80,6 +86,15 @@ impl Table {
     pub(crate) fn word(&mut self, hash: u32) -> &mut u32 {
         &mut self.words[(hash >> self.shift) as usize]
     }
+}
+
+/// A table of 16 KiB, which stays in the L1 cache. It is indexed by the high [`SMALL_TABLE_BITS`] bits of a hash.
+pub(crate) type SmallTable = [u32; 1 << SMALL_TABLE_BITS];
+pub(crate) const SMALL_TABLE_BITS: u32 = 12;
+
+#[inline(always)]
+pub(crate) fn small_table_index(hash: u32) -> usize {
+    (hash >> (32 - SMALL_TABLE_BITS)) as usize
 }
 
 /// An instruction set that this CPU supports.
@@ -171,6 +186,11 @@ impl Lanes for Portable {
     }
 
     #[inline(always)]
+    fn even_words(self, one: Self::Words, other: Self::Words) -> Self::Words {
+        [one[0], other[0], one[2], other[2]]
+    }
+
+    #[inline(always)]
     fn multiply(self, one: Self::Words, other: Self::Words) -> Self::Words {
         from_fn(|at| one[at].wrapping_mul(other[at]))
     }
@@ -208,6 +228,12 @@ impl Lanes for Portable {
     #[inline(always)]
     fn gather(self, table: &Table, hashes: [Self::Words; BATCH]) -> [Self::Words; BATCH] {
         from_fn(|vector| from_fn(|at| table.words[hashes[vector][at].wrapping_shr(table.shift) as usize]))
+    }
+
+    #[inline(always)]
+    fn look_up(self, table: &SmallTable, hashes: &[u8]) -> Self::Words {
+        let hashes = self.load(hashes);
+        from_fn(|at| table[small_table_index(hashes[at])])
     }
 
     #[inline(always)]

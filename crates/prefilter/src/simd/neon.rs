@@ -5,7 +5,7 @@
 
 use std::{arch::aarch64::*, array::from_fn};
 
-use super::{BATCH, Lanes, Portable, Table};
+use super::{BATCH, Lanes, Portable, SmallTable, Table};
 
 /// Defines [`Lanes`] methods that consist of one intrinsic expression.
 macro_rules! instructions {
@@ -44,6 +44,7 @@ impl Lanes for Neon {
         and(one: uint32x4_t, other: uint32x4_t) -> uint32x4_t = vandq_u32(one, other);
         or(one: uint32x4_t, other: uint32x4_t) -> uint32x4_t = vorrq_u32(one, other);
         xor(one: uint32x4_t, other: uint32x4_t) -> uint32x4_t = veorq_u32(one, other);
+        even_words(one: uint32x4_t, other: uint32x4_t) -> uint32x4_t = vtrn1q_u32(one, other);
         multiply(one: uint32x4_t, other: uint32x4_t) -> uint32x4_t = vmulq_u32(one, other);
         multiply_halves(words: uint32x4_t, by: u16) -> uint32x4_t = {
             let halves = vreinterpretq_u16_u32(words);
@@ -62,6 +63,7 @@ impl Lanes for Neon {
             let words = Portable.gather(table, arrays);
             from_fn(|vector| vld1q_u32(words[vector].as_ptr()))
         };
+        look_up(table: &SmallTable, hashes: &[u8]) -> uint32x4_t = vld1q_u32(Portable.look_up(table, hashes).as_ptr());
         contains_bits(words: uint32x4_t, bits: uint32x4_t) -> u32 =
             vaddvq_u32(vandq_u32(vceqzq_u32(vbicq_u32(bits, words)), vld1q_u32([1, 2, 4, 8].as_ptr())));
         zero_bytes(words: uint32x4_t) -> u64 = {

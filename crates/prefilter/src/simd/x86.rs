@@ -4,12 +4,13 @@
 //!
 //! - An `Avx2` or `Avx512` value is created only if the CPU supports those instructions.
 //! - Every load and store first slices its bytes to the vector length.
-//! - Any hash, shifted right by a table's `shift` field, is a valid index into that table.
+//! - Any hash, shifted right by a table's `shift` field, is a valid index into that table. So are the high
+//!   `SMALL_TABLE_BITS` bits of a hash for a `SmallTable`.
 #![expect(unsafe_code, reason = "the module comment explains why it is sound")]
 
 use std::arch::{asm, x86_64::*};
 
-use super::{BATCH, Lanes, SimdTask, Table};
+use super::{BATCH, Lanes, SMALL_TABLE_BITS, SimdTask, SmallTable, Table};
 
 /// Defines [`Lanes`] methods that consist of one intrinsic expression.
 macro_rules! instructions {
@@ -32,29 +33,44 @@ macro_rules! instructions {
 /// A shuffle table in which byte `n` has bit `n` set.
 const SINGLE_BITS: i64 = 0x8040_2010_0804_0201_u64.cast_signed();
 
-/// Loads 2 words from `table` and repeats them across a vector. Each 32-bit half of `indexes` is the index of one word.
+/// Loads 2 of `words` and repeats them across a vector.
 ///
 /// # Safety
 ///
 /// The CPU must support AVX2, and both indexes must be in bounds.
 #[inline]
 #[target_feature(enable = "avx2")]
-unsafe fn load_pair(table: &Table, indexes: u64) -> __m256i {
+unsafe fn load_pair(words: &[u32], [low, high]: [u64; 2]) -> __m256i {
     let (even, odd);
     // SAFETY: guaranteed by the caller. The compiler would turn the equivalent intrinsics into slower inserts.
     unsafe {
         asm!(
             "vpbroadcastd {even}, dword ptr [{words} + 4 * {low}]",
             "vpbroadcastd {odd}, dword ptr [{words} + 4 * {high}]",
-            words = in(reg) table.words.as_ptr(),
-            low = in(reg) indexes & 0xffff_ffff,
-            high = in(reg) indexes >> 32,
+            words = in(reg) words.as_ptr(),
+            low = in(reg) low,
+            high = in(reg) high,
             even = lateout(ymm_reg) even,
             odd = lateout(ymm_reg) odd,
             options(pure, readonly, nostack, preserves_flags),
         );
     }
     _mm256_blend_epi32::<0b1010_1010>(even, odd)
+}
+
+/// Loads 8 of `words`. `indexes` returns the indexes of each of the 4 pairs.
+///
+/// # Safety
+///
+/// The CPU must support AVX2, and all indexes must be in bounds.
+#[inline(always)]
+unsafe fn load_eight(words: &[u32], indexes: impl Fn(usize) -> [u64; 2]) -> __m256i {
+    // SAFETY: guaranteed by the caller.
+    unsafe {
+        let low = _mm256_blend_epi32::<0b1100>(load_pair(words, indexes(0)), load_pair(words, indexes(1)));
+        let high = _mm256_blend_epi32::<0b1100_0000>(load_pair(words, indexes(2)), load_pair(words, indexes(3)));
+        _mm256_blend_epi32::<0b1111_0000>(low, high)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -87,6 +103,8 @@ impl Lanes for Avx2 {
         and(one: __m256i, other: __m256i) -> __m256i = _mm256_and_si256(one, other);
         or(one: __m256i, other: __m256i) -> __m256i = _mm256_or_si256(one, other);
         xor(one: __m256i, other: __m256i) -> __m256i = _mm256_xor_si256(one, other);
+        even_words(one: __m256i, other: __m256i) -> __m256i =
+            _mm256_blend_epi32::<0b1010_1010>(one, _mm256_slli_epi64::<32>(other));
         multiply(one: __m256i, other: __m256i) -> __m256i = _mm256_mullo_epi32(one, other);
         multiply_halves(words: __m256i, by: u16) -> __m256i = _mm256_mulhi_epu16(words, _mm256_set1_epi16(by.cast_signed()));
         one_bit_per_byte(words: __m256i) -> __m256i =
@@ -102,11 +120,16 @@ impl Lanes for Avx2 {
             // Without `black_box`, the compiler extracts the indexes from registers, which is slower than loading them.
             let indexes = std::mem::transmute::<[__m256i; BATCH], [[u64; 4]; BATCH]>(words);
             for (word, pairs) in words.iter_mut().zip(std::hint::black_box(&indexes)) {
-                let low = _mm256_blend_epi32::<0b1100>(load_pair(table, pairs[0]), load_pair(table, pairs[1]));
-                let high = _mm256_blend_epi32::<0b1100_0000>(load_pair(table, pairs[2]), load_pair(table, pairs[3]));
-                *word = _mm256_blend_epi32::<0b1111_0000>(low, high);
+                *word = load_eight(&table.words, |pair| [pairs[pair] & 0xffff_ffff, pairs[pair] >> 32]);
             }
             words
+        };
+        look_up(table: &SmallTable, hashes: &[u8]) -> __m256i = {
+            let (pairs, _) = hashes[..Self::BYTES].as_chunks();
+            load_eight(table, |pair| {
+                let both = u64::from_le_bytes(pairs[pair]);
+                [(both & 0xffff_ffff) >> (32 - SMALL_TABLE_BITS), both >> (64 - SMALL_TABLE_BITS)]
+            })
         };
         contains_bits(words: __m256i, bits: __m256i) -> u32 = {
             let matched = _mm256_cmpeq_epi32(_mm256_and_si256(words, bits), bits);
@@ -150,6 +173,8 @@ impl Lanes for Avx512 {
         and(one: __m512i, other: __m512i) -> __m512i = _mm512_and_si512(one, other);
         or(one: __m512i, other: __m512i) -> __m512i = _mm512_or_si512(one, other);
         xor(one: __m512i, other: __m512i) -> __m512i = _mm512_xor_si512(one, other);
+        even_words(one: __m512i, other: __m512i) -> __m512i =
+            _mm512_mask_blend_epi32(0xaaaa, one, _mm512_slli_epi64::<32>(other));
         multiply(one: __m512i, other: __m512i) -> __m512i = _mm512_mullo_epi32(one, other);
         multiply_halves(words: __m512i, by: u16) -> __m512i = _mm512_mulhi_epu16(words, _mm512_set1_epi16(by.cast_signed()));
         one_bit_per_byte(words: __m512i) -> __m512i =
@@ -163,6 +188,10 @@ impl Lanes for Avx512 {
                 *word = _mm512_i32gather_epi32::<4>(indexes, table.words.as_ptr().cast());
             }
             words
+        };
+        look_up(table: &SmallTable, hashes: &[u8]) -> __m512i = {
+            let hashes = _mm512_loadu_si512(hashes[..Self::BYTES].as_ptr().cast());
+            _mm512_i32gather_epi32::<4>(_mm512_srli_epi32::<{ 32 - SMALL_TABLE_BITS }>(hashes), table.as_ptr().cast())
         };
         contains_bits(words: __m512i, bits: __m512i) -> u32 = _mm512_cmpeq_epi32_mask(_mm512_and_si512(words, bits), bits).into();
         zero_bytes(words: __m512i) -> u64 = _mm512_testn_epi8_mask(words, words);
@@ -179,7 +208,7 @@ mod tests {
         filter::{Filter, Scratch},
         find::Finder,
         simd::InstructionSet,
-        window,
+        sparse, window,
     };
 
     /// Maps whole pages between 2 unreadable guard pages.
@@ -213,6 +242,25 @@ mod tests {
                     let is_present = file.ends_with(text);
                     assert_eq!(found.contains(number), is_present, "{simd:?}, {length} bytes");
                     assert_eq!(Finder::for_file(length, simd).contains(literal, file), is_present);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn sparse_search_never_reads_past_the_end_of_a_file() {
+        const TEXT: &[u8] = b"the very last bytes";
+        let pages = guarded_pages(8192);
+        pages[8192 - TEXT.len()..].copy_from_slice(TEXT);
+        let literals = [Literal { bytes: TEXT.to_vec(), mask: vec![0xff; TEXT.len()] }];
+        let mut scratch = Scratch::new();
+        for search in sparse::tests::with_every_layout(&literals) {
+            for simd in InstructionSet::all() {
+                for length in (0..1100).chain([8192]) {
+                    let mut found = BitSet::new(1);
+                    let mut finder = Finder::for_file(length, simd);
+                    search.mark_present(&pages[8192 - length..], &literals, &mut finder, &mut scratch, &mut found);
+                    assert_eq!(found.contains(0), length >= TEXT.len(), "{simd:?}, {length} bytes");
                 }
             }
         }

@@ -14,7 +14,7 @@ use crate::{
     sparse::Marks,
     stats::SAMPLE_INTERVAL,
     window::{self, Anchor, SHAPES},
-    window_bitmap::{self, CHUNK_BYTES, Folded, LANE_BYTES, OVERREAD_BYTES, ROW_BYTES, WindowBitmap},
+    window_bitmap::{self, CHUNK_BYTES, Folded, HashedRow, LANE_BYTES, OVERREAD_BYTES, ROW_BYTES, WindowBitmap},
 };
 
 /// Scratch buffers, reused between files because zeroing them takes as long as searching a small file.
@@ -22,6 +22,8 @@ use crate::{
 #[repr(C, align(64))] // keeps each vector within one cache line
 pub(crate) struct Scratch {
     folded: Folded,
+    /// The hashes of two consecutive rows.
+    hashed: [HashedRow; 2],
     /// Buffers for the positions at which the Bloom filter reports a possible match. Long and short windows have
     /// separate buffers.
     candidates: [Candidates; SHAPES.len()],
@@ -51,6 +53,7 @@ impl Scratch {
     pub(crate) fn new() -> Box<Self> {
         Box::new(Self {
             folded: [0; CHUNK_BYTES + OVERREAD_BYTES],
+            hashed: [HashedRow::EMPTY; 2],
             candidates: [[Candidate::default(); CHUNK_BYTES / 2]; SHAPES.len()],
             marks: Marks::new(),
             chunks: 0,
@@ -195,6 +198,7 @@ impl Table {
         &self,
         lanes: L,
         chunk: &Chunk<'_>,
+        hashed: &mut [HashedRow; 2],
         candidates: &'p mut Candidates,
     ) -> &'p mut [Candidate] {
         if self.entries.is_empty() {
@@ -203,18 +207,26 @@ impl Table {
         let (stride, mask) = (SHAPES[SHAPE].stride, SHAPES[SHAPE].mask());
         // First collect the rows in which any position passes the Bloom filter. Few rows have one.
         let (mut rows, mut marked_rows) = ([(0, 0); CHUNK_BYTES / ROW_BYTES * 2], 0);
-        for row in 0..chunk.length.div_ceil(ROW_BYTES) {
+        let shifts = LANE_BYTES / stride;
+        let start_of = |step: usize| step / shifts * ROW_BYTES + step % shifts * stride;
+        let steps = chunk.length.div_ceil(ROW_BYTES) * shifts;
+        let [current, next] = hashed;
+        let mut buffers = [current, next];
+        self.bitmap.hash_row::<SHAPE, L>(lanes, chunk.folded, buffers[0]);
+        for step in 0..steps {
             // Prefetch the next chunk during the lookups. Each of the two tables prefetches half of it.
-            for line in 0..ROW_BYTES / CACHE_LINE_BYTES / SHAPES.len() {
-                let ahead = CHUNK_BYTES + (SHAPE * CHUNK_BYTES + row * ROW_BYTES) / SHAPES.len();
+            let share = ROW_BYTES / shifts / SHAPES.len();
+            for line in 0..share / CACHE_LINE_BYTES {
+                let ahead = CHUNK_BYTES + SHAPE * CHUNK_BYTES / SHAPES.len() + step * share;
                 lanes.prefetch(chunk.file, chunk.start.wrapping_add(ahead + line * CACHE_LINE_BYTES));
             }
-            for shifted in 0..LANE_BYTES / stride {
-                let start = row * ROW_BYTES + shifted * stride;
-                let marked = self.bitmap.test_row::<SHAPE, L>(lanes, &chunk.folded[start..]);
-                rows[marked_rows % rows.len()] = (start, marked);
-                marked_rows += usize::from(marked != 0);
+            if step + 1 < steps {
+                self.bitmap.hash_row::<SHAPE, L>(lanes, &chunk.folded[start_of(step + 1)..], buffers[1]);
             }
+            let marked = self.bitmap.test_hashed(lanes, buffers[0]);
+            rows[marked_rows % rows.len()] = (start_of(step), marked);
+            marked_rows += usize::from(marked != 0);
+            buffers.swap(0, 1);
         }
         let mut count = 0;
         for &(start, mut left) in &rows[..marked_rows] {
@@ -339,7 +351,7 @@ impl<F: FnMut(u32, usize)> SimdTask for Search<'_, F> {
 
     #[inline(always)]
     fn run<L: Lanes>(self, lanes: L) {
-        let Self { filter, file, scratch: Scratch { folded, candidates, chunks, hits, .. }, mut report } = self;
+        let Self { filter, file, scratch: Scratch { folded, hashed, candidates, chunks, hits, .. }, mut report } = self;
         let [long, short] = &filter.tables;
         hits.clear();
         for start in (0..file.len()).step_by(CHUNK_BYTES) {
@@ -351,8 +363,8 @@ impl<F: FnMut(u32, usize)> SimdTask for Search<'_, F> {
             // Interleave the work on the two tables. Each step prefetches data for its table's next step, and
             // interleaving gives that data time to arrive.
             let [for_long, for_short] = candidates;
-            let for_long = long.mark::<{ window::LONG }, L>(lanes, &chunk, for_long);
-            let for_short = short.mark::<{ window::SHORT }, L>(lanes, &chunk, for_short);
+            let for_long = long.mark::<{ window::LONG }, L>(lanes, &chunk, hashed, for_long);
+            let for_short = short.mark::<{ window::SHORT }, L>(lanes, &chunk, hashed, for_short);
             let (for_long, for_short) = (long.look_up(lanes, for_long), short.look_up(lanes, for_short));
             long.verify(&chunk, for_long, &mut report, is_sampled.then_some((hits, SHAPES[window::LONG].mask())));
             short.verify(&chunk, for_short, &mut report, is_sampled.then_some((hits, SHAPES[window::SHORT].mask())));

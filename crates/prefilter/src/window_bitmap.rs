@@ -6,7 +6,7 @@
 
 use crate::{
     byte_frequency::fold_byte,
-    simd::{BATCH, Lanes, Portable, Table},
+    simd::{Lanes, Portable, Table},
     window::LONG,
 };
 
@@ -44,6 +44,18 @@ const PADDING_BYTES: [u8; 3] = [0, 0xff, b' '];
 /// because no seed works if a stored window itself consists of padding.
 const SEEDS: u32 = 3;
 
+/// The results of [`WindowBitmap::hash`] for a row.
+#[derive(Debug)]
+#[repr(C, align(64))] // keeps each vector within one cache line
+pub(crate) struct HashedRow {
+    hashes: [u8; ROW_BYTES],
+    bits: [u8; ROW_BYTES],
+}
+
+impl HashedRow {
+    pub(crate) const EMPTY: Self = Self { hashes: [0; ROW_BYTES], bits: [0; ROW_BYTES] };
+}
+
 #[derive(Debug)]
 pub(crate) struct WindowBitmap {
     table: Table,
@@ -78,20 +90,35 @@ impl WindowBitmap {
     /// Tests a row of 64 positions at the start of `folded`. Returns one bit per position, set if a literal's window
     /// may start there.
     #[inline(always)]
-    pub(crate) fn test_row<const SHAPE: usize, L: Lanes>(&self, lanes: L, folded: &[u8]) -> u64 {
+    fn test_row<const SHAPE: usize, L: Lanes>(&self, lanes: L, folded: &[u8]) -> u64 {
+        let mut hashed = HashedRow::EMPTY;
+        self.hash_row::<SHAPE, L>(lanes, folded, &mut hashed);
+        self.test_hashed(lanes, &hashed)
+    }
+
+    /// Performs the first half of [`Self::test_row`]. A loop is faster if it hashes each row before it tests the
+    /// previous one, because the lookups then need not wait for their hashes.
+    #[inline(always)]
+    pub(crate) fn hash_row<const SHAPE: usize, L: Lanes>(&self, lanes: L, folded: &[u8], hashed: &mut HashedRow) {
         let row = &folded[..ROW_BYTES + LANE_BYTES];
+        for vector in 0..ROW_BYTES / L::BYTES {
+            let at = vector * L::BYTES;
+            let (hashes, bits) =
+                self.hash::<SHAPE, L>(lanes, lanes.load(&row[at..]), lanes.load(&row[at + LANE_BYTES..]));
+            lanes.store(hashes, &mut hashed.hashes[at..]);
+            lanes.store(bits, &mut hashed.bits[at..]);
+        }
+    }
+
+    /// Performs the second half of [`Self::test_row`].
+    #[inline(always)]
+    pub(crate) fn test_hashed<L: Lanes>(&self, lanes: L, hashed: &HashedRow) -> u64 {
+        let table = self.table.view();
         let mut marked = 0;
-        for batch in 0..ROW_BYTES / L::BYTES / BATCH {
-            let offset = |vector: usize| (batch * BATCH + vector) * L::BYTES;
-            let (mut hashes, mut bits) = ([lanes.splat(0); BATCH], [lanes.splat(0); BATCH]);
-            for vector in 0..BATCH {
-                let (low, high) = (lanes.load(&row[offset(vector)..]), lanes.load(&row[offset(vector) + LANE_BYTES..]));
-                (hashes[vector], bits[vector]) = self.hash::<SHAPE, L>(lanes, low, high);
-            }
-            let words = lanes.gather(&self.table, hashes);
-            for vector in 0..BATCH {
-                marked |= u64::from(lanes.contains_bits(words[vector], bits[vector])) << (offset(vector) / LANE_BYTES);
-            }
+        for vector in 0..ROW_BYTES / L::BYTES {
+            let at = vector * L::BYTES;
+            let words = lanes.look_up(table, &hashed.hashes[at..]);
+            marked |= u64::from(lanes.contains_bits(words, lanes.load(&hashed.bits[at..]))) << (at / LANE_BYTES);
         }
         marked
     }

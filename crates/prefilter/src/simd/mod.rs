@@ -45,11 +45,11 @@ pub(crate) trait Lanes: Copy {
     fn min_bytes(self, one: Self::Words, other: Self::Words) -> Self::Words;
     /// Subtracts each byte with wrapping.
     fn subtract_bytes(self, one: Self::Words, other: Self::Words) -> Self::Words;
-    /// Gathers the table word selected by the high bits of each hash.
-    fn gather(self, table: &Table, hashes: [Self::Words; BATCH]) -> [Self::Words; BATCH];
     /// Gathers the table word selected by the high bits of each hash in the vector at the start of `hashes`. Panics if
     /// the slice is too short.
-    fn look_up(self, table: &SmallTable, hashes: &[u8]) -> Self::Words;
+    ///
+    /// Most implementations load the hashes as scalars. Store them well before the call, so that it need not wait.
+    fn look_up(self, table: TableView<'_>, hashes: &[u8]) -> Self::Words;
     /// Hints that `items[at]` will be read soon. `at` may be out of bounds.
     fn prefetch<T>(self, items: &[T], at: usize);
     /// Returns one bit per word, set if the word contains all of `bits`.
@@ -83,18 +83,28 @@ impl Table {
         Self { words: vec![0; 1 << bits].into(), shift: 32 - bits }
     }
 
+    #[inline(always)]
+    pub(crate) fn view(&self) -> TableView<'_> {
+        TableView { words: &self.words, shift: self.shift }
+    }
+
     pub(crate) fn word(&mut self, hash: u32) -> &mut u32 {
         &mut self.words[(hash >> self.shift) as usize]
     }
 }
 
-/// A table of 16 KiB, which stays in the L1 cache. It is indexed by the high [`SMALL_TABLE_BITS`] bits of a hash.
-pub(crate) type SmallTable = [u32; 1 << SMALL_TABLE_BITS];
-pub(crate) const SMALL_TABLE_BITS: u32 = 12;
+/// A borrowed [`Table`], which a loop can keep in registers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TableView<'t> {
+    words: &'t [u32],
+    shift: u32,
+}
 
-#[inline(always)]
-pub(crate) fn small_table_index(hash: u32) -> usize {
-    (hash >> (32 - SMALL_TABLE_BITS)) as usize
+impl TableView<'_> {
+    #[inline(always)]
+    pub(crate) fn word(self, hash: u32) -> u32 {
+        self.words[hash.wrapping_shr(self.shift) as usize]
+    }
 }
 
 /// An instruction set that this CPU supports.
@@ -226,14 +236,9 @@ impl Lanes for Portable {
     }
 
     #[inline(always)]
-    fn gather(self, table: &Table, hashes: [Self::Words; BATCH]) -> [Self::Words; BATCH] {
-        from_fn(|vector| from_fn(|at| table.words[hashes[vector][at].wrapping_shr(table.shift) as usize]))
-    }
-
-    #[inline(always)]
-    fn look_up(self, table: &SmallTable, hashes: &[u8]) -> Self::Words {
+    fn look_up(self, table: TableView<'_>, hashes: &[u8]) -> Self::Words {
         let hashes = self.load(hashes);
-        from_fn(|at| table[small_table_index(hashes[at])])
+        from_fn(|at| table.word(hashes[at]))
     }
 
     #[inline(always)]

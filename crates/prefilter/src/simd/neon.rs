@@ -3,9 +3,9 @@
 //! Every arm64 target has NEON, and every load and store first slices its bytes to the vector length.
 #![expect(unsafe_code, reason = "the module comment explains why it is sound")]
 
-use std::{arch::aarch64::*, array::from_fn};
+use std::arch::aarch64::*;
 
-use super::{BATCH, Lanes, Portable, SmallTable, Table};
+use super::{Lanes, Portable, TableView};
 
 /// Defines [`Lanes`] methods that consist of one intrinsic expression.
 macro_rules! instructions {
@@ -55,15 +55,7 @@ impl Lanes for Neon {
             vreinterpretq_u32_u8(vshlq_u8(vdupq_n_u8(1), vandq_s8(vreinterpretq_s8_u32(words), vdupq_n_s8(7))));
         min_bytes(one: uint32x4_t, other: uint32x4_t) -> uint32x4_t = per_byte!(vminq_u8(one, other));
         subtract_bytes(one: uint32x4_t, other: uint32x4_t) -> uint32x4_t = per_byte!(vsubq_u8(one, other));
-        gather(table: &Table, hashes: [uint32x4_t; BATCH]) -> [uint32x4_t; BATCH] = {
-            let mut arrays = [[0; 4]; BATCH];
-            for (array, vector) in arrays.iter_mut().zip(hashes) {
-                vst1q_u32(array.as_mut_ptr(), vector);
-            }
-            let words = Portable.gather(table, arrays);
-            from_fn(|vector| vld1q_u32(words[vector].as_ptr()))
-        };
-        look_up(table: &SmallTable, hashes: &[u8]) -> uint32x4_t = vld1q_u32(Portable.look_up(table, hashes).as_ptr());
+        look_up(table: TableView<'_>, hashes: &[u8]) -> uint32x4_t = vld1q_u32(Portable.look_up(table, hashes).as_ptr());
         contains_bits(words: uint32x4_t, bits: uint32x4_t) -> u32 =
             vaddvq_u32(vandq_u32(vceqzq_u32(vbicq_u32(bits, words)), vld1q_u32([1, 2, 4, 8].as_ptr())));
         zero_bytes(words: uint32x4_t) -> u64 = {

@@ -4,13 +4,12 @@
 //!
 //! - An `Avx2` or `Avx512` value is created only if the CPU supports those instructions.
 //! - Every load and store first slices its bytes to the vector length.
-//! - Any hash, shifted right by a table's `shift` field, is a valid index into that table. So are the high
-//!   `SMALL_TABLE_BITS` bits of a hash for a `SmallTable`.
+//! - Any hash, shifted right by a table's `shift` field, is a valid index into that table.
 #![expect(unsafe_code, reason = "the module comment explains why it is sound")]
 
 use std::arch::{asm, x86_64::*};
 
-use super::{BATCH, Lanes, SMALL_TABLE_BITS, SimdTask, SmallTable, Table};
+use super::{Lanes, SimdTask, TableView};
 
 /// Defines [`Lanes`] methods that consist of one intrinsic expression.
 macro_rules! instructions {
@@ -33,21 +32,21 @@ macro_rules! instructions {
 /// A shuffle table in which byte `n` has bit `n` set.
 const SINGLE_BITS: i64 = 0x8040_2010_0804_0201_u64.cast_signed();
 
-/// Loads 2 of `words` and repeats them across a vector.
-///
-/// # Safety
-///
-/// The CPU must support AVX2, and both indexes must be in bounds.
+/// Loads 2 words from `table` and repeats them across a vector. Each half of `hashes` selects one word.
 #[inline]
 #[target_feature(enable = "avx2")]
-unsafe fn load_pair(words: &[u32], [low, high]: [u64; 2]) -> __m256i {
+fn load_pair(table: TableView<'_>, hashes: [u8; 8]) -> __m256i {
+    let both = u64::from_le_bytes(hashes);
+    #[expect(clippy::cast_possible_truncation, reason = "truncation selects the low half")]
+    let low = u64::from((both as u32).wrapping_shr(table.shift));
+    let high = both.wrapping_shr(table.shift | 32);
     let (even, odd);
-    // SAFETY: guaranteed by the caller. The compiler would turn the equivalent intrinsics into slower inserts.
+    // SAFETY: both indexes are shifted hashes. The compiler would turn the equivalent intrinsics into slower inserts.
     unsafe {
         asm!(
             "vpbroadcastd {even}, dword ptr [{words} + 4 * {low}]",
             "vpbroadcastd {odd}, dword ptr [{words} + 4 * {high}]",
-            words = in(reg) words.as_ptr(),
+            words = in(reg) table.words.as_ptr(),
             low = in(reg) low,
             high = in(reg) high,
             even = lateout(ymm_reg) even,
@@ -58,31 +57,17 @@ unsafe fn load_pair(words: &[u32], [low, high]: [u64; 2]) -> __m256i {
     _mm256_blend_epi32::<0b1010_1010>(even, odd)
 }
 
-/// Loads 8 of `words`. `indexes` returns the indexes of each of the 4 pairs.
-///
-/// # Safety
-///
-/// The CPU must support AVX2, and all indexes must be in bounds.
-#[inline(always)]
-unsafe fn load_eight(words: &[u32], indexes: impl Fn(usize) -> [u64; 2]) -> __m256i {
-    // SAFETY: guaranteed by the caller.
-    unsafe {
-        let low = _mm256_blend_epi32::<0b1100>(load_pair(words, indexes(0)), load_pair(words, indexes(1)));
-        let high = _mm256_blend_epi32::<0b1100_0000>(load_pair(words, indexes(2)), load_pair(words, indexes(3)));
-        _mm256_blend_epi32::<0b1111_0000>(low, high)
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Avx2(());
 
 impl Avx2 {
     pub(super) fn detect() -> Option<Self> {
-        (is_x86_feature_detected!("avx2") && is_x86_feature_detected!("bmi1")).then_some(Self(()))
+        let has_bmi = is_x86_feature_detected!("bmi1") && is_x86_feature_detected!("bmi2");
+        (is_x86_feature_detected!("avx2") && has_bmi).then_some(Self(()))
     }
 
     pub(super) fn run<W: SimdTask>(self, work: W) -> W::Output {
-        #[target_feature(enable = "avx2,bmi1")]
+        #[target_feature(enable = "avx2,bmi1,bmi2")]
         fn run<W: SimdTask>(lanes: Avx2, work: W) -> W::Output {
             work.run(lanes)
         }
@@ -112,24 +97,11 @@ impl Lanes for Avx2 {
         min_bytes(one: __m256i, other: __m256i) -> __m256i = _mm256_min_epu8(one, other);
         subtract_bytes(one: __m256i, other: __m256i) -> __m256i = _mm256_sub_epi8(one, other);
         // Separate loads are faster than the gather instruction, which is microcoded on AMD CPUs.
-        gather(table: &Table, hashes: [__m256i; BATCH]) -> [__m256i; BATCH] = {
-            let mut words = hashes;
-            for word in &mut words {
-                *word = _mm256_srlv_epi32(*word, _mm256_set1_epi32(table.shift.cast_signed()));
-            }
-            // Without `black_box`, the compiler extracts the indexes from registers, which is slower than loading them.
-            let indexes = std::mem::transmute::<[__m256i; BATCH], [[u64; 4]; BATCH]>(words);
-            for (word, pairs) in words.iter_mut().zip(std::hint::black_box(&indexes)) {
-                *word = load_eight(&table.words, |pair| [pairs[pair] & 0xffff_ffff, pairs[pair] >> 32]);
-            }
-            words
-        };
-        look_up(table: &SmallTable, hashes: &[u8]) -> __m256i = {
+        look_up(table: TableView<'_>, hashes: &[u8]) -> __m256i = {
             let (pairs, _) = hashes[..Self::BYTES].as_chunks();
-            load_eight(table, |pair| {
-                let both = u64::from_le_bytes(pairs[pair]);
-                [(both & 0xffff_ffff) >> (32 - SMALL_TABLE_BITS), both >> (64 - SMALL_TABLE_BITS)]
-            })
+            let low = _mm256_blend_epi32::<0b1100>(load_pair(table, pairs[0]), load_pair(table, pairs[1]));
+            let high = _mm256_blend_epi32::<0b1100_0000>(load_pair(table, pairs[2]), load_pair(table, pairs[3]));
+            _mm256_blend_epi32::<0b1111_0000>(low, high)
         };
         contains_bits(words: __m256i, bits: __m256i) -> u32 = {
             let matched = _mm256_cmpeq_epi32(_mm256_and_si256(words, bits), bits);
@@ -181,17 +153,10 @@ impl Lanes for Avx512 {
             _mm512_shuffle_epi8(_mm512_set1_epi64(SINGLE_BITS), _mm512_and_si512(words, _mm512_set1_epi8(7)));
         min_bytes(one: __m512i, other: __m512i) -> __m512i = _mm512_min_epu8(one, other);
         subtract_bytes(one: __m512i, other: __m512i) -> __m512i = _mm512_sub_epi8(one, other);
-        gather(table: &Table, hashes: [__m512i; BATCH]) -> [__m512i; BATCH] = {
-            let mut words = hashes;
-            for word in &mut words {
-                let indexes = _mm512_srl_epi32(*word, _mm_cvtsi32_si128(table.shift.cast_signed()));
-                *word = _mm512_i32gather_epi32::<4>(indexes, table.words.as_ptr().cast());
-            }
-            words
-        };
-        look_up(table: &SmallTable, hashes: &[u8]) -> __m512i = {
+        look_up(table: TableView<'_>, hashes: &[u8]) -> __m512i = {
             let hashes = _mm512_loadu_si512(hashes[..Self::BYTES].as_ptr().cast());
-            _mm512_i32gather_epi32::<4>(_mm512_srli_epi32::<{ 32 - SMALL_TABLE_BITS }>(hashes), table.as_ptr().cast())
+            let indexes = _mm512_srl_epi32(hashes, _mm_cvtsi32_si128(table.shift.cast_signed()));
+            _mm512_i32gather_epi32::<4>(indexes, table.words.as_ptr().cast())
         };
         contains_bits(words: __m512i, bits: __m512i) -> u32 = _mm512_cmpeq_epi32_mask(_mm512_and_si512(words, bits), bits).into();
         zero_bytes(words: __m512i) -> u64 = _mm512_testn_epi8_mask(words, words);

@@ -6,10 +6,8 @@
 
 use rules::Literal;
 
-use crate::{
-    byte_frequency::{fold_byte, frequency, unknown_bits},
-    simd::SMALL_TABLE_BITS,
-};
+use super::sampler::TABLE_BITS;
+use crate::byte_frequency::{fold_byte, frequency, unknown_bits};
 
 /// Number of bytes after a key that the sampler also tests. They may be wildcards, or lie past the literal's end.
 pub(super) const CONTEXT_BYTES: usize = 4;
@@ -18,7 +16,7 @@ pub(super) const CONTEXT_MASK: u8 = 7;
 pub(super) const MAX_STRIDE: usize = 8;
 
 /// Probability that a key of the file hashes to the same word of the table as a given key.
-const COLLISION_RATE: f64 = 1.0 / (1 << SMALL_TABLE_BITS) as f64;
+const COLLISION_RATE: f64 = 1.0 / (1 << TABLE_BITS) as f64;
 /// Probability that a context byte passes its test after a collision, and after the key itself. Bytes whose tested bits
 /// are all zero include zeros and spaces, so they pass more often.
 const PASS_RATE_AFTER_COLLISION: f64 = 0.15;

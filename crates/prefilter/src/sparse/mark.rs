@@ -6,7 +6,7 @@
 use super::{keys::MAX_STRIDE, sampler::Layout};
 use crate::{
     find::PREFETCH_BYTES,
-    simd::{BATCH, CACHE_LINE_BYTES, Lanes, MAX_VECTOR_BYTES, Portable, SimdTask, SmallTable},
+    simd::{BATCH, CACHE_LINE_BYTES, Lanes, MAX_VECTOR_BYTES, Portable, SimdTask, TableView},
     window_bitmap::{CHUNK_BYTES, fold_words},
 };
 
@@ -46,7 +46,7 @@ struct Row {
 pub(super) struct Mark<'m> {
     pub(super) layout: Layout,
     pub(super) multiplier: u32,
-    pub(super) table: &'m SmallTable,
+    pub(super) table: TableView<'m>,
     pub(super) rest: &'m [u8],
     pub(super) marks: &'m mut Marks,
 }

@@ -14,11 +14,13 @@ use super::{
 use crate::{
     byte_frequency::fold,
     filter::{MAX_HITS, Scratch},
-    simd::{InstructionSet, SMALL_TABLE_BITS, SmallTable, small_table_index},
+    simd::{InstructionSet, Table},
     window::eight_at,
     window_bitmap::CHUNK_BYTES,
 };
 
+/// Base-2 logarithm of the number of words in the table, which takes 16 KiB.
+pub(super) const TABLE_BITS: u32 = 12;
 /// Base-2 logarithm of the number of buckets of entries.
 const BUCKET_BITS: u32 = 10;
 
@@ -49,7 +51,7 @@ pub(super) struct Sampler {
     pub(super) layout: Layout,
     /// For 3-byte keys, its 8 trailing zeros shift the fourth byte out. Different keys have different hashes.
     multiplier: u32,
-    table: Box<SmallTable>,
+    table: Table,
     /// Index of the first entry of each bucket.
     heads: Vec<u32>,
     /// Sorted by hash.
@@ -66,15 +68,14 @@ impl Sampler {
 
     fn with_multiplier(layout: Layout, keys: &[(u32, usize)], literals: &[Literal], multiplier: u32) -> Self {
         let multiplier = multiplier << (8 * (4 - layout.key_bytes));
-        let mut table = Box::new([0; 1 << SMALL_TABLE_BITS]);
+        let mut table = Table::new(TABLE_BITS);
         let mut heads = vec![0; (1 << BUCKET_BITS) + 1];
         let mut entries = Vec::with_capacity(keys.len());
         for &(literal, offset) in keys {
             let source = &literals[literal as usize];
             let hash = hash_at(&source.bytes, offset, multiplier);
             let context = keys::context(source, offset + layout.key_bytes);
-            table[small_table_index(hash)] |=
-                u32::from_le_bytes(context.map(|bits| bits.map_or(0xff, |bits| 1 << bits)));
+            *table.word(hash) |= u32::from_le_bytes(context.map(|bits| bits.map_or(0xff, |bits| 1 << bits)));
             heads[bucket(hash) + 1] += 1;
             entries.push(Entry { hash, literal, offset });
         }
@@ -87,7 +88,7 @@ impl Sampler {
 
     fn accepts_run_of(&self, byte: u8) -> bool {
         let bits = u32::from_le_bytes([1 << (byte & keys::CONTEXT_MASK); CONTEXT_BYTES]);
-        self.table[small_table_index(hash_at(&[byte; 4], 0, self.multiplier))] & bits == bits
+        self.table.view().word(hash_at(&[byte; 4], 0, self.multiplier)) & bits == bits
     }
 
     /// Calls `report` with a literal's number and offset wherever one of its keys starts in `range` of the file. The
@@ -100,7 +101,8 @@ impl Sampler {
         scratch: &mut Scratch,
         mut report: impl FnMut(u32, usize),
     ) {
-        let Self { layout, multiplier, ref table, .. } = *self;
+        let Self { layout, multiplier, .. } = *self;
+        let table = self.table.view();
         for start in range.step_by(CHUNK_BYTES) {
             let is_sampled = scratch.start_chunk();
             let Scratch { marks, hits, .. } = scratch;

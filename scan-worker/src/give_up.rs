@@ -43,7 +43,7 @@ impl Report {
                 for result in &mut results {
                     result.verdict = Some(Verdict::Hindered(reason.clone()));
                 }
-                session.settle(lease, results, meter.cost(started.elapsed())).await
+                session.settle(lease, results, meter, started.elapsed()).await
             }
             Self::Listing => session.settle_listing(lease, settle_listing::Result::Failed(reason)).await,
             Self::Maintenance => session.settle_job(lease, settle_job::Result::Failed(reason)).await,

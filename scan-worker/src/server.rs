@@ -654,7 +654,7 @@ async fn scan(
     }
     log_summary(&job, &results, started.elapsed());
     let mut stopwatch = Stopwatch::start();
-    let outcome = session.settle(lease, results, meter.cost(started.elapsed())).await;
+    let outcome = session.settle(lease, results, &meter, started.elapsed()).await;
     stopwatch.finish("commit result");
     match outcome {
         RequestOutcome::Accepted => JobEnd::Settled,

@@ -40,6 +40,7 @@ mod predecessors;
 mod prepare;
 mod reasons;
 mod request;
+mod reservation;
 mod reuse;
 mod rounds;
 mod rule_test;
@@ -66,19 +67,19 @@ use protocol::{
     client::LeaderClient,
     v1::{self, ruleset_result::Verdict},
 };
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     metrics::Metrics,
     origin::Buckets,
     passwords::CurrentPasswords,
-    pool::{self, MemoryPermit, Meter, TaskOwner, plan::Pass},
+    pool::{self, Meter, TaskOwner},
     stopwatch::Stopwatch,
 };
 use lookups::LookupResults;
 use output::Unwritten;
 use prepare::{LoadedSegment, PreparedTarget, false_negative_count};
+use reservation::{NeedsBudget, is_short_scan};
 use scan::{ScanError, plan_passes};
 use verdict::{limit_report, ruleset_result, transient_failure};
 
@@ -95,12 +96,45 @@ pub struct Runner {
     pub false_negatives: false_negatives::Cache,
 }
 
+/// The reason why the scan steps of a job produced nothing to write.
+enum Stop {
+    Cancelled,
+    /// The verdict to report for every ruleset.
+    Failed(Verdict),
+    NeedsBudget,
+}
+
+impl From<Verdict> for Stop {
+    fn from(verdict: Verdict) -> Self {
+        Self::Failed(verdict)
+    }
+}
+
+/// One attempt at a job.
+#[derive(Clone, Copy)]
+struct Attempt<'a> {
+    meter: &'a Meter,
+    cancel: &'a CancellationToken,
+    /// Whether a short scan may start without a findings budget.
+    may_defer_budget: bool,
+}
+
 impl Runner {
     /// Scans the segment and writes its findings.
     ///
     /// Returns one result per ruleset, as far as they fit in one report, or no results if the job was cancelled.
     /// Failures are reported within those results.
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
+        let mut attempt = Attempt { meter, cancel, may_defer_budget: true };
+        loop {
+            match Box::pin(self.try_run(job, attempt)).await {
+                Ok(results) => return results,
+                Err(NeedsBudget) => attempt.may_defer_budget = false,
+            }
+        }
+    }
+
+    async fn try_run(&self, job: &ScanJob, attempt: Attempt<'_>) -> Result<Vec<v1::RulesetResult>, NeedsBudget> {
         let mut stopwatch = Stopwatch::start();
         let store = self.inputs.store();
         let refresh_marker = async {
@@ -118,23 +152,26 @@ impl Runner {
         stopwatch.finish("load inputs");
         let segment = match segment {
             Ok(segment) => segment,
-            Err(Verdict::Done(all_gone)) => return Box::pin(self.keep_all_findings(job, all_gone)).await,
-            Err(verdict) => return job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect(),
+            Err(Verdict::Done(all_gone)) => return Ok(Box::pin(self.keep_all_findings(job, all_gone)).await),
+            Err(verdict) => {
+                return Ok(job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect());
+            }
         };
         let (prepared, mut results) = Box::pin(self.prepare_targets(job, loaded, &segment)).await;
         stopwatch.finish("prepare rulesets");
         let look_up = Box::pin(self.look_up_segment(job, &segment, &prepared));
-        let Some(lookups) = cancel.run_until_cancelled(look_up).await else { return Vec::new() };
+        let Some(lookups) = attempt.cancel.run_until_cancelled(look_up).await else { return Ok(Vec::new()) };
         let prepared = Box::pin(self.plan_checks(job, &segment.files, &lookups, prepared, &mut results)).await;
         stopwatch.finish("look up stored hashes");
         let known = known.as_deref();
-        let scan = self.scan_segment(job, (segment, lookups), &prepared, known, meter, cancel);
+        let scan = self.scan_segment(job, (segment, lookups), &prepared, known, attempt);
         let mut unwritten = match Box::pin(scan).await {
-            Ok(Some(unwritten)) => unwritten,
-            Ok(None) => return Vec::new(),
-            Err(verdict) => {
+            Ok(unwritten) => unwritten,
+            Err(Stop::Cancelled) => return Ok(Vec::new()),
+            Err(Stop::NeedsBudget) => return Err(NeedsBudget),
+            Err(Stop::Failed(verdict)) => {
                 results.extend(prepared.iter().map(|prepared| ruleset_result(&prepared.target, verdict.clone())));
-                return results;
+                return Ok(results);
             }
         };
         let source = unwritten.scanned.files.source.clone();
@@ -147,11 +184,10 @@ impl Runner {
         limit_report(&mut results);
         bucket_reads::charge(&source, &mut results);
         reasons::report_hung_files(&manifest, &mut results);
-        results
+        Ok(results)
     }
 
-    /// Runs the scan steps that all rulesets of the job share. Returns `None` if the job was cancelled. On failure,
-    /// returns the verdict to report for every ruleset.
+    /// Runs the scan steps that all rulesets of the job share.
     ///
     /// `known` is the list of prefilter false negatives at the start of the job, if it could be read.
     async fn scan_segment(
@@ -160,9 +196,8 @@ impl Runner {
         (LoadedSegment { mut files, identities }, lookups): (LoadedSegment, LookupResults),
         prepared: &[PreparedTarget],
         known: Option<&false_negatives::KnownUnits>,
-        meter: &Meter,
-        cancel: &CancellationToken,
-    ) -> Result<Option<Unwritten>, Verdict> {
+        Attempt { meter, cancel, may_defer_budget }: Attempt<'_>,
+    ) -> Result<Unwritten, Stop> {
         let mut stopwatch = Stopwatch::start();
         let sync_failed = |error| transient_failure(job, "failed to synchronize prefilter false negatives", &error);
         self.apply_false_negatives(known, prepared).await.map_err(sync_failed)?;
@@ -191,17 +226,22 @@ impl Runner {
         let lease = (files.index_percent.is_none() || job.segment.is_large()).then_some(job.lease);
         let owner =
             TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease, job: Some(job.lease) };
-        let Some(budget) = cancel.run_until_cancelled(self.reserve_findings(job, &passes, meter)).await else {
-            return Ok(None);
-        };
+        let may_defer = may_defer_budget && is_short_scan(&files, &passes);
+        let reserve = self.reserve_findings(job, &passes, may_defer, meter);
+        let reservation = cancel.run_until_cancelled(reserve).await.ok_or(Stop::Cancelled)?;
         let mut scanned = match self.scan_passes(owner, files, passes, prepared, lookups, cancel).await {
             Ok(scanned) => scanned,
-            Err(ScanError::Cancelled) => return Ok(None),
-            Err(ScanError::Transient(reason)) => return Err(Verdict::Hindered(reason)),
+            Err(ScanError::Cancelled) => return Err(Stop::Cancelled),
+            Err(ScanError::Transient(reason)) => return Err(Verdict::Hindered(reason).into()),
         };
         stopwatch.finish("scan files");
-        // With few findings, the next job can scan while this one writes.
-        scanned.memory.extend(budget.filter(|_| !scanned.result.is_small()));
+        if scanned.result.is_small() {
+            // The next job can scan while this one writes.
+            drop(reservation);
+        } else {
+            let budget = reservation.for_large_findings(self.pool.memory());
+            scanned.memory.extend(budget.map_err(|NeedsBudget| Stop::NeedsBudget)?);
+        }
 
         scanned.superseded = changes::superseded(stored_hashes.as_ref(), &scanned.result);
         if job.corpus.is_gated {
@@ -231,17 +271,6 @@ impl Runner {
         let identities = Box::pin(identities).await?;
         let hashes = (stored_hashes.as_ref() != Some(&hashes)).then_some(hashes);
         stopwatch.finish("check results");
-        Ok(Some(Unwritten { scanned, index, hashes, identities }))
-    }
-
-    /// Reserves a findings budget, unless the job scans nothing, is live or has a live slot. Such jobs share no slot.
-    async fn reserve_findings(&self, job: &ScanJob, passes: &[Pass], meter: &Meter) -> Option<MemoryPermit> {
-        if passes.is_empty() || self.pool.is_prioritized(job.lease) || self.pool.is_in_live_slot(job.lease) {
-            return None;
-        }
-        let since = Instant::now();
-        let permit = self.pool.memory().reserve_findings().await;
-        meter.add_time_in_pool(since.elapsed());
-        Some(permit)
+        Ok(Unwritten { scanned, index, hashes, identities })
     }
 }

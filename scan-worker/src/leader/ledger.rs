@@ -24,8 +24,8 @@ pub(super) struct Ledger {
     holding: BTreeSet<LeaseId>,
     /// The part of `holding` that does not count against `capacity`.
     in_live_slots: BTreeSet<LeaseId>,
-    /// The [light jobs](light_jobs) in `holding` that have not reported a result.
-    light: BTreeSet<LeaseId>,
+    /// The [light jobs](light_jobs) in `holding` that have not reported a result, with their shares of a slot.
+    light: BTreeMap<LeaseId, u32>,
     /// Number of jobs for live slots that this stream has requested but not received.
     live_credits: u32,
     outstanding: BTreeMap<u64, Message>,
@@ -40,6 +40,8 @@ pub(super) enum Request {
         lease: LeaseId,
         results: Vec<v1::RulesetResult>,
         cost: Duration,
+        /// The part of `cost` that scanners spent on the job.
+        scanner_time: Duration,
     },
     Append {
         lease: LeaseId,
@@ -70,7 +72,7 @@ impl Ledger {
             session: None,
             holding: BTreeSet::new(),
             in_live_slots: BTreeSet::new(),
-            light: BTreeSet::new(),
+            light: BTreeMap::new(),
             live_credits: 0,
             outstanding: BTreeMap::new(),
             last_request: 0,
@@ -137,7 +139,8 @@ impl Ledger {
 
     /// Returns the number of slots that running jobs take, or that a resent result requests a job for.
     fn used_slots(&self) -> usize {
-        let mut whole = &(&self.holding - &self.in_live_slots) - &self.light;
+        let mut whole = &self.holding - &self.in_live_slots;
+        whole.retain(|lease| !self.light.contains_key(lease));
         for message in self.outstanding.values() {
             if let Message::Settle(v1::Settle { lease: Some(lease), ask: 0, .. }) = message {
                 whole.remove(&LeaseId::from(*lease));
@@ -147,20 +150,21 @@ impl Ledger {
     }
 
     fn light_slots(&self) -> usize {
-        self.light.len().div_ceil(light_jobs::PER_SLOT)
+        self.light.values().sum::<u32>().div_ceil(light_jobs::SHARES_PER_SLOT) as usize
     }
 
     /// Records that a newly granted scan is light. Returns a request for another job if it fits into the slots of other
     /// light jobs.
-    pub(super) fn share_slot(&mut self, lease: LeaseId) -> Option<Message> {
+    pub(super) fn share_slot(&mut self, lease: LeaseId, shares: u32) -> Option<Message> {
         let before = self.light_slots();
-        (self.light.insert(lease) && self.light_slots() == before).then_some(Message::Ask(v1::Ask { jobs: 1 }))
+        let is_new = self.light.insert(lease, shares).is_none();
+        (is_new && self.light_slots() == before).then_some(Message::Ask(v1::Ask { jobs: 1 }))
     }
 
     /// Records that a job has stopped running. Returns whether to request another in its place.
     fn vacate_slot(&mut self, lease: LeaseId) -> bool {
         let before = self.light_slots();
-        let is_free = !self.light.remove(&lease) || self.light_slots() < before;
+        let is_free = self.light.remove(&lease).is_none() || self.light_slots() < before;
         is_free && !self.draining && !self.in_live_slots.contains(&lease)
     }
 
@@ -203,7 +207,7 @@ impl Ledger {
         let number = self.last_request;
         let mut ask = |lease: LeaseId| u32::from(self.vacate_slot(lease));
         let message = match request {
-            Request::Settle { lease, results, cost } => {
+            Request::Settle { lease, results, cost, .. } => {
                 let cost_ms = Some(u64::try_from(cost.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX));
                 Message::Settle(v1::Settle {
                     request: number,
@@ -296,7 +300,8 @@ mod tests {
     }
 
     fn settle(ledger: &mut Ledger, index: u64) -> (u64, Message) {
-        ledger.request(Request::Settle { lease: lease(index), results: Vec::new(), cost: Duration::ZERO })
+        let cost = Duration::ZERO;
+        ledger.request(Request::Settle { lease: lease(index), results: Vec::new(), cost, scanner_time: cost })
     }
 
     #[test]
@@ -358,7 +363,7 @@ mod tests {
         while credits > 0 {
             granted += 1;
             ledger.on_grant(lease(granted), false);
-            credits = credits - 1 + jobs_requested(ledger.share_slot(lease(granted)).as_slice());
+            credits = credits - 1 + jobs_requested(ledger.share_slot(lease(granted), 16).as_slice());
         }
         assert_eq!(granted, 9, "each request needs a whole slot, because its job may be large");
         let mut asks = Vec::new();

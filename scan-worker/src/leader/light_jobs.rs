@@ -1,34 +1,100 @@
-//! Selects the *light* jobs, which take only a quarter of a slot. Does no I/O.
+//! Selects the *light* jobs, which take only part of a slot. Does no I/O.
 //!
-//! A quick scan of a small segment spends most of its time waiting for a bucket, so one job per scanner would leave the
-//! scanners idle. Slow scans take whole slots, or a worker would hold jobs that others could start sooner.
+//! A quick scan spends most of its time waiting for a bucket, so one job per scanner would leave the scanners idle. A
+//! light job takes shares of a slot for its expected memory or scanner time, whichever needs more. Slow scans take
+//! whole slots, or a worker would hold jobs that others could start sooner.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use protocol::v1;
 use tokio::time::Instant;
-use types::{BASE_SEGMENT_BYTES, LeaseId, MAX_SEGMENT_FILES};
+use types::LeaseId;
 
 use crate::origin::Bucket;
 
-/// Number of light jobs that share a slot. Together they have no more files and bytes than one full segment.
-pub(super) const PER_SLOT: usize = 4;
-const MAX_FILES: usize = MAX_SEGMENT_FILES / PER_SLOT;
-const MAX_BYTES: u64 = BASE_SEGMENT_BYTES / PER_SLOT as u64;
-/// Maximum number of earlier findings that a light job loads.
-const MAX_FINDINGS: u64 = 4_096;
-/// Maximum cost of a quick scan, and the time for which it predicts that further scans are quick.
+/// Number of shares in a slot.
+pub(super) const SHARES_PER_SLOT: u32 = 64;
+/// Memory for the inputs of a job with one share.
+const BYTES_PER_SHARE: u64 = 1 << 20;
+/// Scanner time for a job with one share. The light jobs of a slot need at most 2 s together.
+const TIME_PER_SHARE: Duration = Duration::from_micros(31_250);
+/// Memory for a file's manifest entry, hashes and identities.
+const BYTES_PER_FILE: u64 = 512;
+/// Memory for an earlier finding.
+const BYTES_PER_FINDING: u64 = 4 << 10;
+/// A query reads about 1 byte of a content index for this many bytes of files.
+const FILE_BYTES_PER_INDEX_BYTE: u64 = 256;
+/// Lower bound for the scanner time of a scan, so that a tiny segment does not predict that a large one takes no time.
+const MIN_SCANNER_TIME: Duration = Duration::from_millis(1);
+/// Maximum cost of a quick scan, and the time for which it predicts similar scans.
 const QUICK: Duration = Duration::from_millis(500);
 /// Maximum number of remembered grants. Those that end without a result are forgotten only at this limit.
-const MAX_GRANTS: usize = 4_096;
+const MAX_GRANTS: usize = 16_384;
 
+/// The properties that decide a scan's cost per file and per byte. Scans of one kind predict each other.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Kind {
+    tenant: String,
+    /// Each ruleset's ID, with the numbers of the version that the segment has and the version that it gets.
+    versions: Vec<(u32, Option<u32>, Option<u32>)>,
+    is_indexed: bool,
+    is_full_rescan: bool,
+}
+
+impl Kind {
+    fn new(job: &v1::ScanJob) -> Self {
+        let key = job.corpus.as_ref().and_then(|corpus| corpus.key.as_ref());
+        let number = |version: Option<&v1::VersionRef>| version.map(|version| version.number);
+        let mut versions = Vec::new();
+        for target in &job.targets {
+            versions.push((target.ruleset_id, number(target.from.as_ref()), number(target.to.as_ref())));
+        }
+        Self {
+            tenant: key.map(|key| key.tenant.clone()).unwrap_or_default(),
+            versions,
+            is_indexed: job.index_format != 0,
+            is_full_rescan: job.is_full_rescan,
+        }
+    }
+}
+
+/// The size of a segment.
+#[derive(Clone, Copy, Debug)]
+struct Size {
+    files: u64,
+    bytes: u64,
+}
+
+impl Size {
+    fn new(job: &v1::ScanJob) -> Option<Self> {
+        job.segment.as_ref().map(|segment| Self { files: segment.files.into(), bytes: segment.bytes })
+    }
+}
+
+#[derive(Debug)]
+struct QuickScan {
+    ended_at: Instant,
+    size: Size,
+    scanner_time: Duration,
+}
+
+impl QuickScan {
+    /// Returns the shares for the scanner time that a similar scan of this `size` is expected to take.
+    fn time_shares(&self, size: Size) -> u64 {
+        let micros = self.scanner_time.max(MIN_SCANNER_TIME).as_micros();
+        let scaled = |new: u64, old: u64| micros * u128::from(new) / u128::from(old.max(1));
+        let expected = scaled(size.files, self.size.files).max(scaled(size.bytes, self.size.bytes));
+        u64::try_from(expected.div_ceil(TIME_PER_SHARE.as_micros())).unwrap_or(u64::MAX)
+    }
+}
+
+/// Predicts which scans are light from the scans that have just ended.
 #[derive(Debug, Default)]
 pub(super) struct LightJobs {
     has_remote_storage: bool,
-    /// The tenant of each granted scan.
-    tenants: BTreeMap<LeaseId, String>,
-    /// The end of each tenant's latest scan, if that was quick.
-    quick_scan_at: BTreeMap<String, Instant>,
+    granted: BTreeMap<LeaseId, (Kind, Size)>,
+    /// The latest scan of each kind, if that was quick.
+    quick_scans: BTreeMap<Kind, QuickScan>,
 }
 
 impl LightJobs {
@@ -38,35 +104,44 @@ impl LightJobs {
 
     pub(super) fn record_grant(&mut self, lease: LeaseId, grant: &v1::Grant) {
         let Some(v1::grant::Job::Scan(job)) = &grant.job else { return };
-        self.tenants.insert(lease, tenant(job).to_owned());
-        if self.tenants.len() > MAX_GRANTS {
-            self.tenants.pop_first();
+        let Some(size) = Size::new(job) else { return };
+        self.granted.insert(lease, (Kind::new(job), size));
+        if self.granted.len() > MAX_GRANTS {
+            self.granted.pop_first();
         }
     }
 
-    pub(super) fn record_scan(&mut self, lease: LeaseId, cost: Duration, now: Instant) {
-        let Some(tenant) = self.tenants.remove(&lease) else { return };
-        self.quick_scan_at.retain(|other, at| *other != tenant && now - *at <= QUICK);
-        self.quick_scan_at.extend((cost <= QUICK).then_some((tenant, now)));
+    /// Records the end of a scan. Its `cost` is its `scanner_time` plus the time that it waited for storage.
+    pub(super) fn record_scan(&mut self, lease: LeaseId, cost: Duration, scanner_time: Duration, now: Instant) {
+        let Some((kind, size)) = self.granted.remove(&lease) else { return };
+        self.quick_scans.retain(|other, scan| *other != kind && now - scan.ended_at <= QUICK);
+        if cost <= QUICK {
+            self.quick_scans.insert(kind, QuickScan { ended_at: now, size, scanner_time });
+        }
     }
 
-    pub(super) fn is_light(&self, grant: &v1::Grant, now: Instant) -> bool {
-        let Some(v1::grant::Job::Scan(job)) = &grant.job else { return false };
+    /// Returns the shares of a slot that a job takes, or `None` if it takes a whole slot.
+    pub(super) fn shares(&self, grant: &v1::Grant, now: Instant) -> Option<u32> {
+        let Some(v1::grant::Job::Scan(job)) = &grant.job else { return None };
         let waits = self.has_remote_storage || job.corpus.as_ref().is_some_and(|corpus| Bucket::is_url(&corpus.url));
-        let is_quick = grant.attempt == 1 && self.quick_scan_at.get(tenant(job)).is_some_and(|at| now - *at <= QUICK);
-        let is_small = job.segment.as_ref().is_some_and(|it| it.files as usize <= MAX_FILES && it.bytes <= MAX_BYTES)
-            && job.targets.iter().map(|target| u64::from(target.prior_findings)).sum::<u64>() <= MAX_FINDINGS;
-        waits && is_quick && is_small && !grant.in_live_slot && !grant.is_live_scan
+        if !waits || grant.attempt != 1 || grant.in_live_slot || grant.is_live_scan {
+            return None;
+        }
+        let similar = self.quick_scans.get(&Kind::new(job)).filter(|scan| now - scan.ended_at <= QUICK)?;
+        let size = Size::new(job)?;
+        let findings: u64 = job.targets.iter().map(|target| u64::from(target.prior_findings)).sum();
+        let memory =
+            size.files * BYTES_PER_FILE + findings * BYTES_PER_FINDING + size.bytes / FILE_BYTES_PER_INDEX_BYTE;
+        let shares = memory.div_ceil(BYTES_PER_SHARE).max(similar.time_shares(size)).max(1);
+        u32::try_from(shares).ok().filter(|shares| *shares < SHARES_PER_SLOT)
     }
-}
-
-fn tenant(job: &v1::ScanJob) -> &str {
-    job.corpus.as_ref().and_then(|corpus| corpus.key.as_ref()).map_or("", |key| key.tenant.as_str())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const BUCKET: &str = "s3://bucket";
 
     fn scan(files: u32, mib: u64, prior_findings: u32) -> v1::Grant {
         let job = v1::ScanJob {
@@ -77,45 +152,94 @@ mod tests {
         v1::Grant { attempt: 1, job: Some(v1::grant::Job::Scan(job)), ..Default::default() }
     }
 
-    fn record(jobs: &mut LightJobs, grant: &v1::Grant, cost: Duration, now: Instant) {
+    fn changed(mut grant: v1::Grant, change: impl FnOnce(&mut v1::ScanJob)) -> v1::Grant {
+        let Some(v1::grant::Job::Scan(job)) = &mut grant.job else { panic!() };
+        change(job);
+        grant
+    }
+
+    fn record(jobs: &mut LightJobs, grant: &v1::Grant, cost: Duration, scanner_ms: u64, now: Instant) {
         let lease = LeaseId::from(v1::LeaseId::default());
         jobs.record_grant(lease, grant);
-        jobs.record_scan(lease, cost, now);
+        jobs.record_scan(lease, cost, Duration::from_millis(scanner_ms), now);
+    }
+
+    fn after_quick_scan(url: &str, grant: &v1::Grant, scanner_ms: u64, now: Instant) -> LightJobs {
+        let mut jobs = LightJobs::new(url);
+        record(&mut jobs, grant, QUICK, scanner_ms, now);
+        jobs
     }
 
     #[test]
-    fn scan_predicts_only_those_of_its_tenant() {
-        let (now, ours, mut theirs) = (Instant::now(), scan(1, 1, 0), scan(1, 1, 0));
-        let Some(v1::grant::Job::Scan(job)) = &mut theirs.job else { panic!() };
+    fn job_that_reads_no_files_takes_shares_for_its_memory() {
+        let now = Instant::now();
+        let jobs = after_quick_scan(BUCKET, &scan(4_096, 256, 0), 0, now);
+        for (grant, shares) in [
+            (scan(1, 1, 0), Some(1)),
+            (scan(4_096, 256, 0), Some(3)),
+            (scan(4_096, 4_096, 0), Some(18)),
+            (scan(4_096, 256, 2_560), Some(13)),
+            (scan(1, 1, 16_384), None),
+        ] {
+            assert_eq!(jobs.shares(&grant, now), shares, "{grant:?}");
+        }
+    }
+
+    #[test]
+    fn job_that_scans_takes_shares_for_its_expected_time() {
+        let now = Instant::now();
+        let jobs = after_quick_scan(BUCKET, &scan(512, 32, 0), 250, now);
+        for (grant, shares) in [
+            (scan(1, 1, 0), Some(1)),
+            (scan(512, 32, 0), Some(8)),
+            (scan(1_024, 1, 0), Some(16)),
+            (scan(1, 128, 0), Some(32)),
+            (scan(4_096, 256, 0), None),
+        ] {
+            assert_eq!(jobs.shares(&grant, now), shares, "{grant:?}");
+        }
+        let jobs = after_quick_scan(BUCKET, &scan(1, 1, 0), 0, now);
+        assert_eq!(jobs.shares(&scan(4_096, 256, 0), now), None);
+    }
+
+    #[test]
+    fn scan_predicts_only_those_of_its_kind() {
+        let now = Instant::now();
+        let ours = scan(1, 1, 0);
         let key = Some(v1::Key { tenant: "red".to_owned(), name: "files".to_owned() });
-        job.corpus = Some(v1::CorpusRef { key, ..Default::default() });
-        let mut jobs = LightJobs::new("s3://bucket");
-        for (grant, cost, is_ours_light) in
-            [(&ours, QUICK, true), (&theirs, QUICK * 2, true), (&ours, QUICK * 2, false)]
-        {
-            record(&mut jobs, grant, cost, now);
-            assert_eq!((jobs.is_light(&ours, now), jobs.is_light(&theirs, now)), (is_ours_light, false));
+        let version = Some(v1::VersionRef { number: 2, ..Default::default() });
+        for other in [
+            changed(ours.clone(), |job| job.corpus = Some(v1::CorpusRef { key, ..Default::default() })),
+            changed(ours.clone(), |job| job.targets[0].ruleset_id = 7),
+            changed(ours.clone(), |job| job.targets[0].from.clone_from(&version)),
+            changed(ours.clone(), |job| job.targets[0].to.clone_from(&version)),
+            changed(ours.clone(), |job| job.index_format = 1),
+            changed(ours.clone(), |job| job.is_full_rescan = true),
+        ] {
+            let mut jobs = after_quick_scan(BUCKET, &ours, 0, now);
+            assert_eq!(jobs.shares(&other, now), None, "{other:?}");
+            record(&mut jobs, &other, QUICK * 2, 0, now);
+            assert_eq!(jobs.shares(&ours, now), Some(1), "{other:?}");
         }
     }
 
     #[test]
-    fn only_a_small_scan_that_follows_a_quick_one_on_a_bucket_is_light() {
-        let (now, small) = (Instant::now(), scan(1_024, 64, 4_096));
-        let after_scan = |url: &str, cost: Duration| {
-            let mut jobs = LightJobs::new(url);
-            record(&mut jobs, &small, cost, now);
-            jobs
-        };
-        let jobs = after_scan("s3://bucket", QUICK);
-        assert!(jobs.is_light(&small, now));
-        assert!(!jobs.is_light(&small, now + QUICK * 2));
-        assert!(!after_scan("s3://bucket", QUICK * 2).is_light(&small, now));
-        assert!(!after_scan("file:///data", QUICK).is_light(&small, now));
+    fn only_a_first_attempt_that_follows_a_quick_scan_on_a_bucket_is_light() {
+        let now = Instant::now();
+        let small = scan(1, 1, 0);
+        assert_eq!(after_quick_scan("file:///data", &small, 0, now).shares(&small, now), None);
 
-        assert!(!jobs.is_light(&v1::Grant { is_live_scan: true, ..small.clone() }, now));
-        let (retry, live) = (v1::Grant { attempt: 2, ..small.clone() }, v1::Grant { in_live_slot: true, ..small });
-        for grant in [scan(1_025, 1, 0), scan(1, 65, 0), scan(1, 1, 4_097), retry, live] {
-            assert!(!jobs.is_light(&grant, now), "{grant:?}");
+        let mut jobs = after_quick_scan(BUCKET, &small, 0, now);
+        assert_eq!(jobs.shares(&small, now), Some(1));
+        assert_eq!(jobs.shares(&small, now + QUICK * 2), None);
+        for grant in [
+            v1::Grant { attempt: 2, ..small.clone() },
+            v1::Grant { in_live_slot: true, ..small.clone() },
+            v1::Grant { is_live_scan: true, ..small.clone() },
+        ] {
+            assert_eq!(jobs.shares(&grant, now), None, "{grant:?}");
         }
+        record(&mut jobs, &small, QUICK * 2, 0, now);
+        assert_eq!(jobs.shares(&small, now), None);
     }
 }

@@ -23,6 +23,7 @@ use types::{LeaseId, Unpacker};
 use crate::{
     metrics::{JobEnd, Metrics},
     passwords::{self, CurrentPasswords},
+    pool::Meter,
 };
 
 use super::{
@@ -139,8 +140,16 @@ pub struct Handle {
 }
 
 impl Handle {
-    pub async fn settle(&self, lease: LeaseId, results: Vec<v1::RulesetResult>, cost: Duration) -> RequestOutcome {
-        self.request(Request::Settle { lease, results, cost }).await
+    /// Commits the results of a scan job that ran for `elapsed`.
+    pub async fn settle(
+        &self,
+        lease: LeaseId,
+        results: Vec<v1::RulesetResult>,
+        meter: &Meter,
+        elapsed: Duration,
+    ) -> RequestOutcome {
+        self.request(Request::Settle { lease, results, cost: meter.cost(elapsed), scanner_time: meter.scanner_time() })
+            .await
     }
 
     /// Commits a listing's new segments and gone files. Sets the message's lease and request number.
@@ -522,8 +531,8 @@ impl Session {
                 },
                 command = self.commands.recv() => match command {
                     Some(Command::Request(request, reply)) => {
-                        if let Request::Settle { lease, cost, .. } = &request {
-                            self.light_jobs.record_scan(*lease, *cost, Instant::now());
+                        if let Request::Settle { lease, cost, scanner_time, .. } = &request {
+                            self.light_jobs.record_scan(*lease, *cost, *scanner_time, Instant::now());
                         }
                         let (number, message) = self.ledger.request(request);
                         self.waiting.insert(number, reply);
@@ -630,9 +639,9 @@ impl Session {
             return None;
         }
         self.light_jobs.record_grant(lease.into(), &grant);
-        let is_light = self.light_jobs.is_light(&grant, Instant::now());
+        let shares = self.light_jobs.shares(&grant, Instant::now());
         let _ = self.events.send(Event::Granted(Box::new(grant))).await;
-        if is_light { self.ledger.share_slot(lease.into()) } else { None }
+        self.ledger.share_slot(lease.into(), shares?)
     }
 
     /// Stops watching event sources after the stream to the leader has ended. The leader may now assign those sources

@@ -29,7 +29,7 @@ const HIT_BYTES: usize = 768;
 /// which leaves over half of [`MAX_HITS`] for other findings.
 const MEMBER_BYTES: usize = 192 << 20;
 /// Memory that a job's findings may take after its scan without a reservation.
-const UNRESERVED_BYTES: usize = 8 << 20;
+const UNRESERVED_BYTES: usize = 1 << 20;
 
 /// The memory budget for one segment's findings.
 ///

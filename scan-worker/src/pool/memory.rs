@@ -44,6 +44,12 @@ impl SegmentMemory {
         MemoryPermit { _permit: Arc::clone(&self.findings).acquire_owned().await.ok() }
     }
 
+    /// Like [`Self::reserve_findings`], but returns `None` instead of waiting.
+    pub fn try_reserve_findings(&self) -> Option<MemoryPermit> {
+        let permit = Arc::clone(&self.findings).try_acquire_owned().ok()?;
+        Some(MemoryPermit { _permit: Some(permit) })
+    }
+
     /// Waits until there is room for a segment of this `scale`. A segment that is not large never waits.
     ///
     /// A job must hold at most one such permit, or two jobs could wait for each other.

@@ -35,7 +35,7 @@ impl Meter {
         totals.scanners = totals.scanners.saturating_add(time);
     }
 
-    pub(super) fn scanner_time(&self) -> Duration {
+    pub fn scanner_time(&self) -> Duration {
         self.0.locked().scanners
     }
 

@@ -35,6 +35,7 @@ mod reuse;
 mod sandbox;
 mod scans;
 mod sessions;
+mod shared_slots;
 mod storage_profiles;
 mod throughput;
 mod unchanged_etags;

@@ -8,7 +8,7 @@ mod writes;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fmt::Display,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Condvar, Mutex, MutexGuard},
 };
 
 use testkit::server::{Reply, Request, Server};
@@ -20,6 +20,10 @@ pub use writes::{Fault, IfMatch};
 #[derive(Debug, Default)]
 pub struct Bucket {
     pub objects: BTreeMap<String, Vec<u8>>,
+    /// Keys whose requests wait for [`S3::release`].
+    pub held: BTreeSet<String>,
+    /// The held keys that were requested.
+    pub awaited: BTreeSet<String>,
     /// Keys that fail with 403.
     pub forbidden: Vec<String>,
     /// Keys that fail with the given status and S3 error code.
@@ -101,6 +105,7 @@ impl Bucket {
 pub struct S3 {
     pub address: String,
     bucket: Arc<Mutex<Bucket>>,
+    released: Arc<Condvar>,
     _server: Server,
 }
 
@@ -108,8 +113,24 @@ impl S3 {
     pub fn start() -> Self {
         let bucket = Arc::new(Mutex::new(Bucket::default()));
         let shared = Arc::clone(&bucket);
-        let server = Server::start(move |request| shared.locked().respond(request));
-        Self { address: server.address.to_string(), bucket, _server: server }
+        let released = Arc::new(Condvar::new());
+        let release = Arc::clone(&released);
+        let server = Server::start(move |request| {
+            let key = request.path.strip_prefix("/files/").unwrap_or_default();
+            let mut bucket = shared.locked();
+            while bucket.held.contains(key) {
+                bucket.awaited.insert(key.to_owned());
+                bucket = release.wait(bucket).expect("no request has panicked");
+            }
+            bucket.respond(request)
+        });
+        Self { address: server.address.to_string(), bucket, released, _server: server }
+    }
+
+    /// Responds to the requests for [`Bucket::held`].
+    pub fn release(&self) {
+        self.bucket().held.clear();
+        self.released.notify_all();
     }
 
     pub fn bucket(&self) -> MutexGuard<'_, Bucket> {

@@ -1,0 +1,87 @@
+//! Reserves the memory for a job's new findings.
+//!
+//! A scan of a few small files mostly waits for their downloads, and rarely finds much. If no findings budget is free,
+//! it starts without one. If its findings then turn out to be large, the job drops them and starts again.
+
+use std::collections::BTreeSet;
+
+use tokio::time::Instant;
+
+use super::{Runner, ScanJob};
+use crate::pool::{MemoryPermit, Meter, SegmentFiles, SegmentMemory, plan::Pass};
+
+/// Maximum number of files that a job scans without a findings budget.
+const MAX_UNRESERVED_FILES: usize = 16;
+/// Maximum size of those files together.
+const MAX_UNRESERVED_BYTES: u64 = 4 << 20;
+
+/// The error for a job that must start again, and wait for a findings budget before its scan.
+#[derive(Debug)]
+pub(super) struct NeedsBudget;
+
+/// A job's claim on a findings budget.
+#[derive(Debug)]
+pub(super) enum Reservation {
+    /// The job scans nothing, is live or has a live slot. Such jobs share no slot.
+    Exempt,
+    Held(MemoryPermit),
+    /// The job scans without a budget.
+    Deferred,
+}
+
+impl Reservation {
+    /// Returns the budget that a job with large findings holds until it has written them.
+    pub(super) fn for_large_findings(self, memory: &SegmentMemory) -> Result<Option<MemoryPermit>, NeedsBudget> {
+        match self {
+            Self::Exempt => Ok(None),
+            Self::Held(permit) => Ok(Some(permit)),
+            Self::Deferred => memory.try_reserve_findings().map(Some).ok_or(NeedsBudget),
+        }
+    }
+}
+
+/// Returns whether `passes` read so little that repeating them is cheap.
+pub(super) fn is_short_scan(files: &SegmentFiles, passes: &[Pass]) -> bool {
+    let scanned: BTreeSet<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
+    let bytes = scanned.iter().map(|file| files.size(*file)).fold(0, u64::saturating_add);
+    scanned.len() <= MAX_UNRESERVED_FILES && bytes <= MAX_UNRESERVED_BYTES
+}
+
+impl Runner {
+    /// Reserves a findings budget for `passes`. Waits for one, unless the job is exempt or `may_defer`.
+    pub(super) async fn reserve_findings(
+        &self,
+        job: &ScanJob,
+        passes: &[Pass],
+        may_defer: bool,
+        meter: &Meter,
+    ) -> Reservation {
+        if passes.is_empty() || self.pool.is_prioritized(job.lease) || self.pool.is_in_live_slot(job.lease) {
+            return Reservation::Exempt;
+        }
+        if may_defer {
+            return self.pool.memory().try_reserve_findings().map_or(Reservation::Deferred, Reservation::Held);
+        }
+        let since = Instant::now();
+        let permit = self.pool.memory().reserve_findings().await;
+        meter.add_time_in_pool(since.elapsed());
+        Reservation::Held(permit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_findings_of_a_deferred_scan_need_a_free_budget() {
+        let memory = SegmentMemory::new(1);
+        let first = Reservation::Deferred.for_large_findings(&memory).unwrap();
+        let second = Reservation::Deferred.for_large_findings(&memory).unwrap();
+        assert!(first.is_some() && second.is_some());
+        assert!(Reservation::Deferred.for_large_findings(&memory).is_err());
+        assert!(Reservation::Exempt.for_large_findings(&memory).unwrap().is_none());
+        drop(first);
+        assert!(Reservation::Deferred.for_large_findings(&memory).unwrap().is_some());
+    }
+}

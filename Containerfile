@@ -9,7 +9,7 @@
 # materials as /usr/share/doc/dragnet/sbom.cdx.json. No shell and no package manager; nothing in it is ever written to.
 
 # The release workflow replaces this stage with the output of tools/release-build.sh.
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends \
         git libbz2-dev libclang-dev libjansson-dev liblzma-dev libmagic-dev libssl-dev pkg-config zlib1g-dev \
     && rm -rf /var/lib/apt/lists/*

@@ -62,7 +62,7 @@ jobs:
       - name: Test the pinned libyara, and build the programs and the packages with it
         run: |
           docker run --rm --init --volume "$PWD:/dragnet" --workdir /dragnet --env CI --env DRAGNET_REVISION="${GITHUB_SHA:0:12}" \
-            rust:1.95-bookworm sh -c 'rustup component add clippy rustfmt && tools/release-test.sh && tools/release-build.sh target/out'
+            rust:1.100-bookworm sh -c 'rustup component add clippy rustfmt && tools/release-test.sh && tools/release-build.sh target/out'
       - name: Build the image, and check it and the packages
         run: |
           docker buildx build --load --provenance=false --file Containerfile --build-context build=target/out \

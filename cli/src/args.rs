@@ -113,21 +113,21 @@ pub enum Command {
     /// Show findings with their rule, file, offset and matched bytes
     #[command(alias = "finding")]
     Findings(findings::Args),
-    /// Find the stored files that contain a string or a byte sequence
+    /// Find the files that contain a string or a byte sequence
     Search(search::Args),
     /// Find the hosts that have the indicators of a threat report
     #[command(subcommand, alias = "reports")]
     Report(crate::commands::report::Command),
-    /// Find stored files by SHA-256, SHA-1, MD5 or path, including clean and deleted ones
+    /// Find files by SHA-256, SHA-1, MD5 or path, including clean and deleted ones
     #[command(alias = "lookups")]
     Lookup(lookup::Args),
-    /// Print whether a stored file is clean, or wait until that is known
+    /// Print whether a file is clean, or wait until that is known
     #[command(alias = "verdicts")]
     Verdict(verdict::Args),
     /// List hosts, and show a host's findings and coverage
     #[command(subcommand, alias = "hosts")]
     Host(host::Command),
-    /// Show a stored file's type, headers, strings and bytes
+    /// Show a file's type, headers, strings and bytes
     #[command(subcommand, alias = "files")]
     File(file::Command),
     /// Set and list the states, notes and assignees of findings
@@ -301,20 +301,48 @@ mod tests {
             ("identity authority dir --replace", "identity ca dir --rotate"),
             (
                 "identity issue admin ada --out ada --authority dir --days 30",
-                "identity issue admin ada --out ada --ca dir --valid-for 30d",
+                "identity issue admin ada --out ada --ca dir --expires 30d",
             ),
             (&format!("{build} --spare 000006-77aa01c3"), &format!("{build} --keep-version 000006-77aa01c3")),
             (&format!("{prune} --spare 000006-77aa01c3"), &format!("{prune} --keep-version 000006-77aa01c3")),
             ("manual dir", "man dir"),
+            ("rules query download a --output a.zip", "rules query download a --out a.zip"),
+            ("dataset fetch s3://b --to dir", "dataset fetch s3://b --out dir"),
+            ("diagnose --output a.zip", "diagnose --out a.zip"),
+            (
+                "identity issue admin ada --to ada --ca dir --valid-for 30d",
+                "identity issue admin ada --out ada --ca dir --expires 30d",
+            ),
+            ("rules query a.yar --detach", "rules query a.yar --no-wait"),
+            ("rules query delete a", "rules query remove a"),
+            ("rules ack web", "rules acknowledge web"),
+            ("cluster promote 4 --wait 1m", "cluster promote 4 --timeout 1m"),
+            ("cluster backups --at s3://b", "cluster backups --from s3://b"),
         ] {
             assert_eq!(parse(old), parse(new));
         }
     }
 
     #[test]
+    fn one_name_is_shown_for_each_thing() {
+        let mut commands = vec![Args::command()];
+        while let Some(command) = commands.pop() {
+            let name = command.get_name();
+            assert!(name != "delete" && command.get_visible_aliases().next().is_none(), "{name}");
+            if matches!(name, "remove" | "revoke") {
+                assert!(command.get_all_aliases().any(|alias| alias == "delete"), "{:?}", command.get_about());
+            }
+            for option in command.get_arguments().filter_map(clap::Arg::get_long) {
+                assert!(!matches!(option, "output" | "detach" | "valid-for"), "{name} --{option}");
+            }
+            commands.extend(command.get_subcommands().cloned());
+        }
+    }
+
+    #[test]
     fn certificate_validity_is_bounded() {
         let parses = |validity: &str| {
-            let line = format!("dragnet identity issue admin ada --out ada --ca dir --valid-for {validity}");
+            let line = format!("dragnet identity issue admin ada --out ada --ca dir --expires {validity}");
             Args::try_parse_from(line.split(' ')).is_ok()
         };
         assert!(["1h", "1", "825", "825d"].into_iter().all(parses));

@@ -9,7 +9,7 @@ fn main() {
     let sources = env::var_os("DEP_ROCKSDB_CARGO_MANIFEST_DIR").expect("librocksdb-sys reports its directory");
     cc::Build::new()
         .cpp(true)
-        .std("c++20")
+        .std("c++23")
         // These match RocksDB's own build.
         .define("NDEBUG", None)
         .flag("-fno-rtti")

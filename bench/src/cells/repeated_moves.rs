@@ -2,7 +2,6 @@
 
 use std::{
     cell::RefCell,
-    convert::Infallible,
     time::{Duration, Instant},
 };
 
@@ -79,7 +78,7 @@ async fn move_repeatedly(site: &Site, moves: u32) -> Result<Vec<f64>> {
 }
 
 /// Alternates between a write and a read. Calls are not retried.
-async fn call(router: &str, calls: &RefCell<Calls>) -> Result<Infallible> {
+async fn call(router: &str, calls: &RefCell<Calls>) -> Result<!> {
     let client = ScanClient::new(channel(router)?);
     loop {
         let (started, is_write, mut client) = (Instant::now(), calls.borrow().count.is_multiple_of(2), client.clone());

@@ -1,6 +1,6 @@
 //! The simulated workers of one cell. They scan nothing, but store a findings object for some of their jobs.
 
-use std::{cell::Cell as Counter, collections::VecDeque, convert::Infallible, time::Duration};
+use std::{cell::Cell as Counter, collections::VecDeque, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use protocol::{
@@ -38,7 +38,7 @@ pub(super) struct Workers<'a> {
 
 /// Runs `work` and `background` concurrently. Returns the result of `work`, or the error if `background` fails first.
 pub(super) fn with_background<T>(
-    background: impl Future<Output = Result<Infallible>>,
+    background: impl Future<Output = Result<!>>,
     work: impl Future<Output = Result<T>>,
 ) -> impl Future<Output = Result<T>> {
     let (background, work) = (Box::pin(background), Box::pin(work)); // nested futures would grow large
@@ -60,13 +60,13 @@ impl<'a> Workers<'a> {
         self.finished.get()
     }
 
-    pub(super) async fn run(&self) -> Result<Infallible> {
+    pub(super) async fn run(&self) -> Result<!> {
         let leader = self.cell.leader().await?;
         let result = with_background(confirm_probes(&leader), self.work(&leader)).await;
         result.with_context(|| format!("the simulated workers of cell {} failed", self.cell.name))
     }
 
-    async fn work(&self, leader: &str) -> Result<Infallible> {
+    async fn work(&self, leader: &str) -> Result<!> {
         let (outbox, messages) = mpsc::channel(2 * SLOTS as usize);
         let send = async |message| outbox.send(WorkerMessage { message: Some(message) }).await;
         send(Message::Hello(v1::Hello { worker: NAME.to_owned(), ..Default::default() })).await?;
@@ -127,7 +127,7 @@ impl<'a> Workers<'a> {
 
 /// Responds to every probe scan with success. A cell uses probes to check that its workers can read the files of a
 /// tenant that is moving in.
-async fn confirm_probes(leader: &str) -> Result<Infallible> {
+async fn confirm_probes(leader: &str) -> Result<!> {
     let (outbox, reports) = mpsc::channel(4);
     let send = async |report| outbox.send(v1::ScanReport { report: Some(report) }).await;
     send(Report::Ready(v1::ScanReady { worker: NAME.to_owned(), opens_archives: true, ..Default::default() })).await?;

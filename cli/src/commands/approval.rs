@@ -37,6 +37,7 @@ Examples:
     #[command(after_help = "Examples:\n  dragnet approval list\n  dragnet approval list --json | jq -r .url")]
     List,
     /// Withdraw the approval of a location
+    #[command(aliases = ["remove", "delete"])]
     #[command(after_help = "\
 Requires the curator or admin role. Analysts' corpora outside all remaining approvals are suspended: they are \
 no longer listed or scanned, and their findings remain. Curators' corpora are not affected.

@@ -59,7 +59,7 @@ reload a new certificate from the same directory without a restart.
 
 Examples:
   dragnet identity issue analyst ada --tenant red --ca ca --out ada
-  dragnet identity issue member orchestrator-1 --ca ca --out /etc/dragnet/identity --valid-for 30d")]
+  dragnet identity issue member orchestrator-1 --ca ca --out /etc/dragnet/identity --expires 30d")]
     Issue {
         /// Role: viewer, analyst, curator, admin, worker, member or router
         role: Role,
@@ -69,10 +69,11 @@ Examples:
         #[arg(long, alias = "authority", value_name = "DIR")]
         ca: PathBuf,
         /// Output directory; an existing certificate is replaced
-        #[arg(long, value_name = "DIR")]
+        #[arg(long, aliases = ["output", "to"], value_name = "DIR")]
         out: PathBuf,
         /// Validity period, from 1h to 825d; a number without a unit means days
-        #[arg(long, alias = "days", value_name = "DURATION", default_value = "90d", value_parser = parse_validity)]
+        #[arg(long = "expires", aliases = ["valid-for", "days"], value_name = "DURATION")]
+        #[arg(default_value = "90d", value_parser = parse_validity)]
         valid_for: SignedDuration,
     },
     /// Show a certificate's identity and expiry time

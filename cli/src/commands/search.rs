@@ -56,7 +56,7 @@ pub struct Args {
     #[arg(long = "corpus", value_name = "NAME")]
     corpora: Vec<Name>,
     /// Stop after this many matches
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "N")]
     limit: Option<NonZeroU64>,
     /// Print one row for each match, and one with an `error` for everything that makes the result incomplete
     #[arg(long, value_name = "FORMAT")]

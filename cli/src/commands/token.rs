@@ -67,6 +67,7 @@ Examples:
     #[command(after_help = "Examples:\n  dragnet token list\n  dragnet token list --json | jq -r .id")]
     List,
     /// Revoke a token
+    #[command(aliases = ["remove", "delete"])]
     #[command(after_help = "\
 An admin can revoke any token of the tenant. Web servers reject the token within 2 seconds.
 

@@ -1,6 +1,6 @@
 //! Runs background work on a low-priority thread so that it does not delay request handling.
 
-use std::{cell::Cell, convert::Infallible, io, sync::mpsc, thread, time::Duration};
+use std::{cell::Cell, io, sync::mpsc, thread, time::Duration};
 
 use tokio::sync::oneshot;
 
@@ -51,7 +51,7 @@ impl BackgroundThread {
 pub(crate) fn in_slices(bytes: &[u8], mut work: impl FnMut(&[u8])) {
     let Ok(()) = try_in_slices(bytes, |slice| {
         work(slice);
-        Ok::<_, Infallible>(())
+        Ok::<_, !>(())
     });
 }
 

@@ -1,6 +1,6 @@
 //! A sink that records the output of a watch.
 
-use std::{collections::BTreeSet, convert::Infallible, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::BoxFuture;
 use tokio::{sync::watch, time::timeout};
@@ -59,7 +59,7 @@ impl Sink for Recorder {
 }
 
 /// Runs `test` while a watch runs.
-pub(crate) async fn during(watch: impl Future<Output = Infallible>, test: impl Future<Output = ()>) {
+pub(crate) async fn during(watch: impl Future<Output = !>, test: impl Future<Output = ()>) {
     tokio::select! {
         never = watch => match never {},
         () = test => {}

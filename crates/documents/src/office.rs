@@ -79,7 +79,8 @@ pub(crate) fn read(collector: &mut Collector, bytes: &[u8], mut archive: Archive
 fn alt_chunks(archive: &Archive) -> BTreeSet<String> {
     let mut chunks = BTreeSet::new();
     for member in archive.members.iter().filter(|member| member.name.starts_with("word/_rels/")) {
-        let mut reader = Reader::from_reader(member.bytes.as_slice());
+        let xml = String::from_utf8_lossy(&member.bytes);
+        let mut reader = Reader::from_str(&xml);
         loop {
             let tag = match reader.read_event() {
                 Ok(Event::Start(tag) | Event::Empty(tag)) => tag,
@@ -88,7 +89,7 @@ fn alt_chunks(archive: &Archive) -> BTreeSet<String> {
             };
             let attribute = |name: &str| {
                 let found = tag.try_get_attribute(name).ok().flatten();
-                found.map(|it| String::from_utf8_lossy(&it.value).to_ascii_lowercase())
+                found.map(|attribute| attribute.value.to_ascii_lowercase())
             };
             if attribute("Type").is_some_and(|kind| kind.ends_with("/afchunk")) {
                 chunks.extend(attribute("Target").map(|target| part_key(&target)));
@@ -121,7 +122,7 @@ fn parse(xml: &[u8], is_open_document: bool) -> Result<Vec<Block>, quick_xml::Er
     let mut reader = Reader::from_reader(xml);
     reader.config_mut().expand_empty_elements = true;
     let holds_text =
-        |name: &[u8]| if is_open_document { matches!(name, b"p" | b"h") } else { matches!(name, b"t" | b"text") };
+        |name: &str| if is_open_document { matches!(name, "p" | "h") } else { matches!(name, "t" | "text") };
     let (mut flow, mut depth) = (Flow::default(), 0_usize);
     loop {
         match reader.read_event()? {
@@ -133,11 +134,11 @@ fn parse(xml: &[u8], is_open_document: bool) -> Result<Vec<Block>, quick_xml::Er
                 depth = depth.saturating_sub(usize::from(holds_text(tag.local_name().as_ref())));
                 end(&mut flow, tag.local_name().as_ref());
             }
-            Event::Text(text) if depth > 0 => flow.push(&text.decode()?),
-            Event::CData(text) if depth > 0 => flow.push(&text.decode()?),
+            Event::Text(text) if depth > 0 => flow.push(&text),
+            Event::CData(text) if depth > 0 => flow.push(&text),
             Event::GeneralRef(entity) if depth > 0 => match entity.resolve_char_ref()? {
                 Some(character) => flow.push(character.encode_utf8(&mut [0; 4])),
-                None => flow.push(resolve_predefined_entity(&entity.decode()?).unwrap_or(" ")),
+                None => flow.push(resolve_predefined_entity(&entity).unwrap_or(" ")),
             },
             Event::Eof => return Ok(flow.finish()),
             _ => {}
@@ -145,24 +146,24 @@ fn parse(xml: &[u8], is_open_document: bool) -> Result<Vec<Block>, quick_xml::Er
     }
 }
 
-fn start(flow: &mut Flow, name: &[u8]) {
+fn start(flow: &mut Flow, name: &str) {
     match name {
-        b"p" | b"h" | b"br" | b"cr" | b"line-break" => flow.end_line(),
-        b"tab" => flow.push("\t"),
-        b"s" | b"note-citation" => flow.push(" "),
-        b"noBreakHyphen" => flow.push("-"),
-        b"tbl" | b"table" => flow.start_table(),
-        b"tr" | b"table-row" => flow.start_row(),
-        b"tc" | b"table-cell" | b"covered-table-cell" => flow.start_cell(Span { columns: 1, rows: 1 }),
+        "p" | "h" | "br" | "cr" | "line-break" => flow.end_line(),
+        "tab" => flow.push("\t"),
+        "s" | "note-citation" => flow.push(" "),
+        "noBreakHyphen" => flow.push("-"),
+        "tbl" | "table" => flow.start_table(),
+        "tr" | "table-row" => flow.start_row(),
+        "tc" | "table-cell" | "covered-table-cell" => flow.start_cell(Span { columns: 1, rows: 1 }),
         _ => {}
     }
 }
 
-fn end(flow: &mut Flow, name: &[u8]) {
+fn end(flow: &mut Flow, name: &str) {
     match name {
-        b"p" | b"h" | b"comment" | b"cm" => flow.end_line(),
-        b"tbl" | b"table" => flow.end_table(),
-        b"tc" | b"table-cell" | b"covered-table-cell" => flow.end_cell(),
+        "p" | "h" | "comment" | "cm" => flow.end_line(),
+        "tbl" | "table" => flow.end_table(),
+        "tc" | "table-cell" | "covered-table-cell" => flow.end_cell(),
         _ => {}
     }
 }

@@ -83,7 +83,7 @@ impl Share {
             let room = self.budget.capacity.saturating_sub(used.saturating_sub(own));
             (own.saturating_add(bytes) <= room / 4 * 3).then(|| used + bytes)
         };
-        self.budget.used.fetch_update(Relaxed, Relaxed, admit).ok().map(|_| self.record(bytes))
+        self.budget.used.try_update(Relaxed, Relaxed, admit).ok().map(|_| self.record(bytes))
     }
 
     /// Reserves room even if the buffer is full. Use it for the one object without which a job cannot continue.

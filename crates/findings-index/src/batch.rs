@@ -1,6 +1,6 @@
 //! Collects findings in memory until they are written as a run (an immutable index file).
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use client::{decisions::ids_of, findings::Download};
 use findings::{Finding, FindingId};
@@ -50,7 +50,7 @@ impl KnownRule {
 impl Batch {
     /// Adds all findings of an object, in the order in which they were decoded.
     pub fn push(&mut self, object: &v1::FindingsObject, findings: &[Finding]) {
-        let Ok(()) = self.push_each::<Infallible>(object, |visit| {
+        let Ok(()) = self.push_each::<!>(object, |visit| {
             findings.iter().for_each(visit);
             Ok(())
         });

@@ -1,9 +1,6 @@
 //! Computes the delta between two versions of a ruleset: the units to scan and the findings to reuse.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use types::{Digest, DisabledRules, RulesetArtifact, UnitSource};
@@ -89,7 +86,7 @@ impl Analyzer<'_> {
     }
 
     fn program_without(&self, to: &RulesetArtifact, from: Option<&RulesetArtifact>, disabled: &Disabled) -> Program {
-        let Ok(program) = program_using(to, from, disabled, |new| Ok::<_, Infallible>(Units::new(self, new)));
+        let Ok(program) = program_using(to, from, disabled, |new| Ok::<_, !>(Units::new(self, new)));
         program
     }
 }

@@ -3,7 +3,7 @@
 //! The server limits the number of connections, the size of headers, and the time a client may take to send its
 //! headers. Metrics have their own authentication.
 
-use std::{convert::Infallible, io, time::Duration};
+use std::{io, time::Duration};
 
 use axum::{Router, http::StatusCode, response::IntoResponse as _};
 use hyper::{
@@ -83,7 +83,7 @@ async fn serve_requests(
                 None => response.await,
             };
             drop(busy);
-            response as Result<_, Infallible>
+            response as Result<_, !>
         }
     });
     if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {

@@ -140,7 +140,7 @@ impl LocalWeb {
     }
 
     /// Prints a warning if the server fails permanently. Never completes.
-    pub(crate) async fn monitor(&self) -> std::convert::Infallible {
+    pub(crate) async fn monitor(&self) -> ! {
         loop {
             self.warn(&self.processes.failed().await);
         }

@@ -103,6 +103,7 @@ Example:
   dragnet alerts replay siem")]
     Replay(Target),
     /// Remove a destination, and discard its pending alerts
+    #[command(alias = "delete")]
     #[command(after_help = "\
 In Kubernetes, delete the AlertDestination instead if there is one.
 

@@ -4,7 +4,6 @@
 //! Errors about secrets never print the option's value, because the user may have passed the secret itself by mistake.
 
 use std::{
-    convert::Infallible,
     env,
     fs::File,
     io::{self, Read},
@@ -30,7 +29,7 @@ pub(super) struct SecretArgs {
     /// The receiver's URL. Use only for a URL without a secret, because other users of this machine can see
     /// command-line arguments
     #[arg(long, value_name = "URL", group = "url_source")]
-    #[arg(value_parser = |text: &str| Ok::<_, Infallible>(Secret::new(text)))]
+    #[arg(value_parser = |text: &str| Ok::<_, !>(Secret::new(text)))]
     url: Option<Secret>,
     /// Read the URL from a file, or from standard input with -
     #[arg(long, value_name = "FILE", group = "url_source")]

@@ -70,16 +70,18 @@ Examples:
         learner: bool,
     },
     /// Make a learner a voter, once it has caught up
-    #[command(after_help = "Example:\n  dragnet cluster promote 4 --wait 1m")]
+    #[command(after_help = "Example:\n  dragnet cluster promote 4 --timeout 1m")]
     Promote {
         /// ID or address of the member
         #[arg(value_name = "NODE")]
         node: String,
         /// Time to wait for the learner to catch up, at most 1m
-        #[arg(long, value_name = "DURATION", value_parser = parse::positive_duration, default_value = "30s")]
-        wait: Duration,
+        #[arg(long, alias = "wait", value_name = "DURATION")]
+        #[arg(value_parser = parse::positive_duration, default_value = "30s")]
+        timeout: Duration,
     },
     /// Remove a member, transferring leadership first if it is the leader
+    #[command(alias = "delete")]
     #[command(after_help = "\
 The member's process keeps running and can then be stopped. Refused if too few of the remaining voters respond to \
 form a quorum.
@@ -132,7 +134,7 @@ are missing, and those files are scanned again.
 Examples:
   dragnet cluster backup --to s3://bucket/backups --keep 24
   dragnet cluster backup --to s3://bucket/rescued --member orchestrator-2:7601
-  dragnet cluster backups --at s3://bucket/backups")]
+  dragnet cluster backups --from s3://bucket/backups")]
     Backup {
         /// Backup location [default: the members' --backup-url]
         #[arg(long, value_name = "URL", default_value = "", hide_default_value = true)]
@@ -149,12 +151,12 @@ Examples:
 Any member can list backups. Without a quorum, select one with --member.
 
 Examples:
-  dragnet cluster backups --at s3://bucket/backups --json
-  dragnet cluster backups --at s3://bucket/backups --member orchestrator-2:7601")]
+  dragnet cluster backups --from s3://bucket/backups --json
+  dragnet cluster backups --from s3://bucket/backups --member orchestrator-2:7601")]
     Backups {
         /// Backup location [default: the members' --backup-url]
-        #[arg(long, value_name = "URL", default_value = "", hide_default_value = true)]
-        at: String,
+        #[arg(long, alias = "at", value_name = "URL", default_value = "", hide_default_value = true)]
+        from: String,
         /// Member to query [default: the leader, or any reachable member]
         #[arg(long, value_name = "HOST:PORT", value_parser = parse::address)]
         member: Option<String>,
@@ -225,7 +227,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Members => members::show(ctx).await,
         Command::Init { node, name } => join::init(ctx, &node, name).await,
         Command::Add { node, learner } => join::add(ctx, &node, learner).await,
-        Command::Promote { node, wait } => members::promote(ctx, &node, wait).await,
+        Command::Promote { node, timeout } => members::promote(ctx, &node, timeout).await,
         Command::Remove { node, force } => members::remove(ctx, &node, force).await,
         Command::Transfer { to } => members::transfer(ctx, to.as_deref()).await,
         Command::Snapshot { node } => backups::snapshot(ctx, node).await,
@@ -233,7 +235,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Gc(args) => gc::run(&args, ctx).await,
         Command::Storage(args) => storage::run(&args, ctx).await,
         Command::Backup { to, keep, member } => backups::create(ctx, to, keep, member).await,
-        Command::Backups { at, member } => backups::list(ctx, at, member).await,
+        Command::Backups { from, member } => backups::list(ctx, from, member).await,
         Command::Share { tenant, weight, max_jobs } => shares::run(ctx, tenant, weight, max_jobs).await,
         Command::Confirm { name } => confirm::run(ctx, &name).await,
         Command::Restore { node, from, source_cluster, name } => {

@@ -42,6 +42,7 @@ pub enum Command {
         name: Name,
     },
     /// Remove a corpus and end its hunts; its files are not deleted
+    #[command(alias = "delete")]
     #[command(after_help = "\
 Its findings and receipts are no longer shown, but findings that someone works on stay in the inbox until they are \
 closed. If you add it again, all its files are rescanned. In Kubernetes, delete the Corpus resource instead, or the \

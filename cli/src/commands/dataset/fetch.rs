@@ -30,21 +30,21 @@ The URL is a file, or a directory that is copied recursively. Names that start w
 destination must contain no other files, because a build would read them too.
 
 Examples:
-  dragnet dataset fetch s3://bucket/nightly/senders.csv --to rows/
-  dragnet dataset fetch s3://bucket/nightly --to rows/ && dragnet dataset build --from rows/ …")]
+  dragnet dataset fetch s3://bucket/nightly/senders.csv --out rows/
+  dragnet dataset fetch s3://bucket/nightly --out rows/ && dragnet dataset build --from rows/ …")]
 pub struct Args {
     /// Source file or directory: s3://bucket/path or file:///absolute/path
     url: String,
     /// Destination directory; created if it does not exist
-    #[arg(long, value_name = "DIR")]
-    to: PathBuf,
+    #[arg(long, aliases = ["output", "to"], value_name = "DIR")]
+    out: PathBuf,
 }
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let url = args.url.trim_end_matches('/');
     let (parent, last) = url.rsplit_once('/').ok_or_else(|| anyhow!("{url} is not the URL of a file or directory"))?;
-    let _dir_guard = NewDirsGuard::new(&args.to);
-    fs::create_dir_all(&args.to).with_context(|| format!("failed to create {}", args.to.display()))?;
+    let _dir_guard = NewDirsGuard::new(&args.out);
+    fs::create_dir_all(&args.out).with_context(|| format!("failed to create {}", args.out.display()))?;
     let mut copied = Vec::new();
     let last = percent_decode_str(last).decode_utf8().context("the file name is not valid UTF-8")?.into_owned();
     let parent_store = open(parent).ok();
@@ -53,8 +53,8 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         None => false,
     };
     if let Some(store) = parent_store.as_ref().filter(|_| is_file) {
-        ensure_no_other_files(&args.to, slice::from_ref(&last))?;
-        let size = download(store, &last, &args.to).await?;
+        ensure_no_other_files(&args.out, slice::from_ref(&last))?;
+        let size = download(store, &last, &args.out).await?;
         copied.push((last, size));
     } else {
         let store = open(url)?;
@@ -62,10 +62,10 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         objects.retain(|object| !object.key.split('/').any(is_tool_metadata));
         let names: Vec<_> = objects.iter().map(|object| object.key.clone()).collect();
         if !names.is_empty() {
-            ensure_no_other_files(&args.to, &names)?;
+            ensure_no_other_files(&args.out, &names)?;
         }
         for object in objects {
-            let size = download(&store, &object.key, &args.to).await?;
+            let size = download(&store, &object.key, &args.out).await?;
             copied.push((object.key, size));
         }
     }
@@ -77,7 +77,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         let files: Vec<_> = copied.iter().map(|(name, size)| json!({ "name": name, "bytes": size })).collect();
         return ctx.out.value(&json!({ "url": url, "files": files, "bytes": total }));
     }
-    ctx.out.line(format!("{} ({}) copied to {}", plural(copied.len() as u64, "file"), bytes(total), args.to.display()))
+    ctx.out.line(format!("{} ({}) copied to {}", plural(copied.len() as u64, "file"), bytes(total), args.out.display()))
 }
 
 fn open(url: &str) -> Result<Store> {

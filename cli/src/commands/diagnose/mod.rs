@@ -40,7 +40,7 @@ Examples:
   dragnet diagnose --logs router.log --metrics 127.0.0.1:7690")]
 pub struct Args {
     /// File to create [default: dragnet-diagnostics-TIME.zip]
-    #[arg(long, short, value_name = "FILE")]
+    #[arg(long, short, aliases = ["output", "to"], value_name = "FILE")]
     out: Option<PathBuf>,
     /// Data directory of `dragnet up`, which also selects its cluster [default: ~/.local/share/dragnet or
     /// /var/lib/dragnet, if it has the selected cluster]

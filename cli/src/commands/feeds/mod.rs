@@ -71,6 +71,7 @@ Example:
         source: String,
     },
     /// Stop updating a ruleset; its current version keeps running
+    #[command(alias = "delete")]
     #[command(after_help = "Example:\n  dragnet feeds remove public")]
     Remove {
         /// Name of the ruleset

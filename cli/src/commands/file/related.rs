@@ -28,7 +28,7 @@ pub struct Options {
     #[arg(long = "corpus", value_name = "NAME")]
     corpora: Vec<Name>,
     /// Stop each search after this many files
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "N")]
     limit: Option<NonZeroU64>,
 }
 

@@ -51,7 +51,7 @@ pub struct Options {
     #[arg(long, value_name = "N", default_value_t = similar::DEFAULT_SECONDS)]
     seconds: u32,
     /// Stop the search after this many files
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "N")]
     limit: Option<NonZeroU64>,
     /// Print the YARA rule instead of searching
     #[arg(long, conflicts_with = "limit")]

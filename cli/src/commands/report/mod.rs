@@ -65,7 +65,7 @@ pub enum Command {
         /// Name of the report
         name: Name,
     },
-    /// Delete a report with its findings. Those that are in progress, assigned or have a note stay open
+    /// Remove a report with its findings. Those that are in progress, assigned or have a note stay open
     #[command(alias = "delete", after_help = "Example:\n  dragnet report remove report-moth-1a2b3c4d")]
     Remove {
         /// Name of the report

@@ -1,6 +1,6 @@
 //! `dragnet rules diff`: compares two versions of a ruleset, or local files with a version.
 
-use std::{convert::Infallible, fmt, path::PathBuf, str::FromStr};
+use std::{fmt, path::PathBuf, str::FromStr};
 
 use anyhow::Result;
 use authoring::{
@@ -61,9 +61,9 @@ enum Side {
 }
 
 impl FromStr for Side {
-    type Err = Infallible;
+    type Err = !;
 
-    fn from_str(text: &str) -> Result<Self, Infallible> {
+    fn from_str(text: &str) -> Result<Self, !> {
         Ok(text.parse().map_or_else(|_| Self::Path(text.into()), Self::Version))
     }
 }

@@ -37,7 +37,7 @@ pub struct Export {
     /// Output directory, which must be new or empty
     dir: PathBuf,
     /// The version to export [default: the current version]
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "N")]
     version: Option<u32>,
 }
 

@@ -67,7 +67,7 @@ pub enum Command {
     },
     /// Run rules without pushing them: on a sample of the corpora, on chosen files, or on a ruleset's findings
     Test(test::Test),
-    /// Search every stored file with rules, without alerts, and deploy them if the matches are right
+    /// Search every existing file with rules, without alerts, and deploy them if the matches are right
     Query(query::Args),
     /// Compile rules, preview their effects, push them as a new ruleset version, and start hunting
     Push(push::Push),
@@ -78,7 +78,7 @@ pub enum Command {
     /// Write the sources of a version to a directory
     Export(export::Export),
     /// Accept a version's lost findings, or what could not be scanned in a corpus, so that it no longer needs attention
-    #[command(visible_alias = "ack")]
+    #[command(alias = "ack")]
     Acknowledge(effects::Acknowledge),
     /// Show how much of each corpus a ruleset's current version reads, and the rules that a read budget holds
     #[command(after_help = "Examples:\n  dragnet rules estimate public\n  dragnet rules estimate public --json")]
@@ -107,7 +107,7 @@ pub enum Command {
         #[arg(value_parser = crate::parse::rule)]
         rule: Option<RuleRef>,
         /// Show what this version changed, and list up to 1,000 findings that it lost
-        #[arg(long, value_name = "NUMBER", conflicts_with = "rule")]
+        #[arg(long, value_name = "N", conflicts_with = "rule")]
         version: Option<u32>,
     },
     /// Search the names, tags, metadata and strings of rules, and sort them by findings, cost or last change

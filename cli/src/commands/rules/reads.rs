@@ -31,7 +31,7 @@ pub struct Approve {
     /// Name of the ruleset
     name: Name,
     /// Approve only if this is still the current version
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     version: Option<u32>,
     /// Approve only in this corpus [default: all corpora]
     #[arg(long, value_name = "NAME")]

@@ -25,7 +25,7 @@ const MAX_ROWS: usize = 20;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-One worker scans a random sample of each corpus for a few seconds. It also scans the stored files that the rules name by \
+One worker scans a random sample of each corpus for a few seconds. It also scans the files that the rules name by \
 hash in their metadata, and warns if a rule misses one. Nothing is stored, and no hunt starts.
 
 Exits with 3 if a rule matches a file of the known-good corpus or, with --against, if the rules lose a finding or miss a \
@@ -68,7 +68,7 @@ pub struct Test {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=60))]
     seconds: u32,
     /// Seed that selects the sample. Use a different seed to test on other files
-    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    #[arg(long, value_name = "N", default_value_t = 0)]
     seed: u32,
 }
 

@@ -34,6 +34,7 @@ Examples:
         count: bool,
     },
     /// Remove a suppression
+    #[command(alias = "delete")]
     #[command(after_help = "\
 Alerts that were held back are not sent afterwards; `dragnet alerts replay` sends them.
 

@@ -25,6 +25,7 @@ Examples:
   dragnet user list --this-tenant --tenant red --json | jq -r .name")]
     List(Scope),
     /// End a user's sessions and tokens, and reject their logins and certificates
+    #[command(alias = "delete")]
     #[command(after_help = "\
 Covers all tenants that you administer, and takes effect on all servers within seconds. A person has one name for each \
 way of logging in, such as OpenID Connect and a certificate, so pass all of them. Also withdraw their access in your \

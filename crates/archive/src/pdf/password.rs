@@ -6,7 +6,7 @@ use aes::{
     Aes128, Block,
     cipher::{BlockModeEncrypt, KeyIvInit},
 };
-use md5::{Digest as _, Md5};
+use md5::Md5;
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 
 use super::{document::Document, strings::unescape, syntax::Value};

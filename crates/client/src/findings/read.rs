@@ -1,6 +1,6 @@
 //! Reads findings. The leader lists the committed objects, and this module fetches and decodes them.
 
-use std::{collections::BTreeSet, convert::Infallible, fmt, ops::ControlFlow, str::FromStr, sync::Arc};
+use std::{collections::BTreeSet, fmt, ops::ControlFlow, str::FromStr, sync::Arc};
 
 use findings::{Finding, FindingId, HostPatterns, Matcher, Presence};
 use protocol::v1;
@@ -39,7 +39,7 @@ pub struct Filter {
 pub struct Glob(String);
 
 impl FromStr for Glob {
-    type Err = Infallible;
+    type Err = !;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Ok(Self(text.to_owned()))

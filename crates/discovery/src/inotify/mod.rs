@@ -16,7 +16,6 @@ mod watcher;
 mod tests;
 
 use std::{
-    convert::Infallible,
     io,
     path::PathBuf,
     sync::{
@@ -80,7 +79,7 @@ pub struct Directory {
 pub type Locate = Arc<dyn Fn() -> Result<Directory, String> + Send + Sync>;
 
 /// Passes the directory's changes to `sink` until the future is dropped. Failures are reported and retried.
-pub async fn watch(locate: Locate, sink: &dyn Sink) -> Infallible {
+pub async fn watch(locate: Locate, sink: &dyn Sink) -> ! {
     let backlog = Arc::new(Backlog::default());
     tokio::select! {
         never = supervise(&locate, &backlog, sink) => never,
@@ -97,7 +96,7 @@ impl Drop for StopGuard {
     }
 }
 
-async fn supervise(locate: &Locate, backlog: &Arc<Backlog>, sink: &dyn Sink) -> Infallible {
+async fn supervise(locate: &Locate, backlog: &Arc<Backlog>, sink: &dyn Sink) -> ! {
     let (guard, mut backoff) = (StopGuard(Arc::default()), Backoff::new(FIRST_DELAY, MAX_RESTART_BACKOFF));
     loop {
         let (locate, backlog, stop) = (Arc::clone(locate), Arc::clone(backlog), Arc::clone(&guard.0));
@@ -119,7 +118,7 @@ async fn supervise(locate: &Locate, backlog: &Arc<Backlog>, sink: &dyn Sink) -> 
     }
 }
 
-async fn deliver(backlog: &Backlog, sink: &dyn Sink) -> Infallible {
+async fn deliver(backlog: &Backlog, sink: &dyn Sink) -> ! {
     loop {
         let (changes, mut backoff) = (backlog.take(BATCH_KEYS).await, Backoff::new(FIRST_DELAY, MAX_DELIVERY_BACKOFF));
         while let Err(reason) = sink.deliver(changes.clone()).await {

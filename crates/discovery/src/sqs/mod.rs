@@ -9,7 +9,7 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep_until};
@@ -53,7 +53,7 @@ pub enum Error {
 }
 
 /// Passes the queue's notifications to `sink` until the future is dropped. Failures are reported and retried.
-pub async fn watch(queue: &Queue, sink: &dyn Sink) -> Infallible {
+pub async fn watch(queue: &Queue, sink: &dyn Sink) -> ! {
     let mut backoff = Backoff::new(FIRST_DELAY, MAX_BACKOFF);
     // The first poll returns at once, so that the health is known early.
     let mut polls = FuturesUnordered::from_iter([poll(queue, sink, Duration::ZERO)]);

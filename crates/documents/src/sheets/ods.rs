@@ -20,7 +20,7 @@ pub(super) fn sheets(content: &[u8]) -> Option<Vec<Sheet>> {
     let mut sheets = Vec::new();
     loop {
         match reader.read_event().ok()? {
-            Event::Start(tag) if tag.local_name().as_ref() == b"table" => {
+            Event::Start(tag) if tag.local_name().as_ref() == "table" => {
                 sheets.push((attribute(&tag, "name").unwrap_or_default(), Ok(read_table(&mut reader)?)));
             }
             Event::Eof => return Some(sheets),
@@ -34,11 +34,11 @@ fn read_table(reader: &mut Reader<&[u8]>) -> Option<Cells> {
     loop {
         match reader.read_event().ok()? {
             Event::Start(tag) => match tag.local_name().as_ref() {
-                b"table-row" => {
+                "table-row" => {
                     (row, column) = (next_row, 0);
                     next_row = row.checked_add(count(&tag, "number-rows-repeated"))?;
                 }
-                b"table-cell" | b"covered-table-cell" => {
+                "table-cell" | "covered-table-cell" => {
                     let shown = read_text(reader)?;
                     let text = VALUE_ATTRIBUTES.iter().find_map(|name| attribute(&tag, name)).unwrap_or(shown);
                     let end = column.checked_add(count(&tag, "number-columns-repeated"))?;
@@ -46,10 +46,10 @@ fn read_table(reader: &mut Reader<&[u8]>) -> Option<Cells> {
                     column = end;
                 }
                 // A drawing may contain a table.
-                b"shapes" => _ = reader.read_to_end(tag.name()).ok()?,
+                "shapes" => _ = reader.read_to_end(tag.name()).ok()?,
                 _ => {}
             },
-            Event::End(tag) if tag.local_name().as_ref() == b"table" => return Some(cells),
+            Event::End(tag) if tag.local_name().as_ref() == "table" => return Some(cells),
             Event::Eof => return None,
             _ => {}
         }
@@ -61,26 +61,26 @@ fn read_text(reader: &mut Reader<&[u8]>) -> Option<String> {
     let (mut text, mut depth) = (String::new(), 0_usize);
     loop {
         match reader.read_event().ok()? {
-            Event::Start(tag) if tag.local_name().as_ref() == b"annotation" => {
+            Event::Start(tag) if tag.local_name().as_ref() == "annotation" => {
                 _ = reader.read_to_end(tag.name()).ok()?
             }
             Event::Start(tag) => {
                 depth += 1;
                 match tag.local_name().as_ref() {
-                    b"p" | b"h" | b"line-break" => text.push('\n'),
-                    b"tab" => text.push('\t'),
+                    "p" | "h" | "line-break" => text.push('\n'),
+                    "tab" => text.push('\t'),
                     // A file name has at most 255 bytes.
-                    b"s" => text.push_str(&" ".repeat(count(&tag, "c").min(255))),
+                    "s" => text.push_str(&" ".repeat(count(&tag, "c").min(255))),
                     _ => {}
                 }
             }
             Event::End(_) if depth == 0 => return Some(text.trim().to_owned()),
             Event::End(_) => depth -= 1,
-            Event::Text(part) if depth > 0 => text.push_str(&part.decode().ok()?),
-            Event::CData(part) => text.push_str(&part.decode().ok()?),
+            Event::Text(part) if depth > 0 => text.push_str(&part),
+            Event::CData(part) => text.push_str(&part),
             Event::GeneralRef(entity) => match entity.resolve_char_ref().ok()? {
                 Some(character) => text.push(character),
-                None => text.push_str(resolve_predefined_entity(&entity.decode().ok()?).unwrap_or(" ")),
+                None => text.push_str(resolve_predefined_entity(&entity).unwrap_or(" ")),
             },
             Event::Eof => return None,
             _ => {}
@@ -90,8 +90,8 @@ fn read_text(reader: &mut Reader<&[u8]>) -> Option<String> {
 
 /// Returns the value of the attribute with this local name, unless it is empty.
 fn attribute(tag: &BytesStart<'_>, name: &str) -> Option<String> {
-    let found = tag.attributes().map_while(Result::ok).find(|it| it.key.local_name().as_ref() == name.as_bytes())?;
-    let value = unescape(str::from_utf8(&found.value).ok()?).ok()?.into_owned();
+    let found = tag.attributes().map_while(Result::ok).find(|attribute| attribute.key.local_name().as_ref() == name)?;
+    let value = unescape(&found.value).ok()?.into_owned();
     (!value.is_empty()).then_some(value)
 }
 

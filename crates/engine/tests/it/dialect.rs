@@ -1,7 +1,5 @@
 //! Tests the errors and warnings about differences between libyara and YARA-X.
 
-use std::convert::Infallible;
-
 use engine::{YaraXOffer, check, check_each, describe_warnings, messages, skip_invalid};
 use rules::{LoadedSource, Problem, Severity};
 use types::Engine;
@@ -52,7 +50,7 @@ fn yara_x_is_offered_for_what_it_would_fix() {
         let load = |(number, text): (usize, &&str)| LoadedSource::from_source(&source(&number.to_string(), text));
         let sources: Vec<_> = texts.iter().enumerate().map(load).collect();
         let mut problems = check_each(Engine::Libyara, &sources, &[]);
-        let check = |engine, sources: &[LoadedSource]| Ok::<_, Infallible>(check_each(engine, sources, &[]));
+        let check = |engine, sources: &[LoadedSource]| Ok::<_, !>(check_each(engine, sources, &[]));
         let Ok(offer) = YaraXOffer::find(Engine::Libyara, &sources, &mut problems, check);
         (offer, problems.remove(0))
     };

@@ -19,7 +19,6 @@ mod read;
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -146,14 +145,14 @@ impl DarkReads {
     }
 
     /// Runs the queued comparisons, and reloads the percentages from the dark-reads file every second.
-    pub async fn run(&self) -> Infallible {
+    pub async fn run(&self) -> ! {
         let comparisons = join_all(self.by_name.values().map(|dark_read| dark_read.run_comparisons()));
         join(self.watch_file(), comparisons).await.0
     }
 
     /// Reloads the dark-reads file periodically. If the file is invalid, the old percentages stay in effect, and each
     /// new error is logged once.
-    async fn watch_file(&self) -> Infallible {
+    async fn watch_file(&self) -> ! {
         let mut last_error = None;
         loop {
             sleep(RELOAD_INTERVAL).await;

@@ -19,7 +19,7 @@ use crate::{
 struct Client {
     datasets: Datasets,
     dir: tempfile::TempDir,
-    _background: JoinSet<std::convert::Infallible>,
+    _background: JoinSet<!>,
 }
 
 impl Client {

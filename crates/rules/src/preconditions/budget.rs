@@ -44,7 +44,7 @@ impl StepBudget {
     /// Takes one rule's allowance of steps from the ruleset's budget, and returns the number of steps taken.
     fn take(&self) -> usize {
         let take = |left: usize| Some(left.saturating_sub(MAX_STEPS_PER_RULE));
-        let (Ok(left) | Err(left)) = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let (Ok(left) | Err(left)) = self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         if left < MAX_STEPS_PER_RULE {
             self.has_run_short.store(true, Ordering::Relaxed);
         }

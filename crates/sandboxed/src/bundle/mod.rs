@@ -11,8 +11,6 @@ mod steps;
 mod tests;
 mod zip;
 
-use std::convert::Infallible;
-
 use engine::YaraXOffer;
 use rules::{Definition, LoadError, LoadedSource, Opened, Problem, RuleLoader, Severity};
 use scanner::bundle::{Bundle, Compiled, Contents, Files};
@@ -89,7 +87,7 @@ fn check_all(engine: Engine, loader: &mut RuleLoader, definitions: &[Definition]
     let sources = loader.sources().map_err(describe_load_error)?;
     let mut problems = engine::check_each(engine, &sources, definitions);
     let Ok(offer) = YaraXOffer::find(engine, &sources, &mut problems, |engine, sources| {
-        Ok::<_, Infallible>(engine::check_each(engine, sources, definitions))
+        Ok::<_, !>(engine::check_each(engine, sources, definitions))
     });
     let errors: Vec<_> = problems.into_iter().flatten().filter(|problem| problem.severity == Severity::Error).collect();
     if errors.is_empty() { Ok(sources) } else { Err(describe_errors(&errors, offer)) }

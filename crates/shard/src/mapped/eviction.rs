@@ -69,7 +69,7 @@ impl Watch {
         let length = self.statm.read_at(&mut text, 0).ok()?;
         // The third field counts resident pages that are backed by files.
         let pages = str::from_utf8(&text[..length]).ok()?.split(' ').nth(2)?.parse().ok()?;
-        let (Ok(last) | Err(last)) = self.stamp.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| {
+        let (Ok(last) | Err(last)) = self.stamp.try_update(Ordering::Relaxed, Ordering::Relaxed, |last| {
             Some(advance(last, pages)).filter(|&next| next != last)
         });
         self.read_at_micros.store(now_micros, Ordering::Release);

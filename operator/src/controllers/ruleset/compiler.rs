@@ -9,7 +9,7 @@
 //! A child is sandboxed like a scanner and cannot open files, such as the operator's token. If the sandbox is
 //! unavailable, no rules are compiled.
 
-use std::{collections::BTreeMap, convert::Infallible, path::PathBuf, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
 
 use engine::YaraXOffer;
 use rules::{Definition, Dropped, LoadedSource, Problem, Severity};
@@ -304,7 +304,7 @@ fn compile(
         engine::check_each(engine, &loaded, definitions)
     };
     let Ok(yara_x) = YaraXOffer::find(engine, &loaded, &mut found, |engine, sources| {
-        Ok::<_, Infallible>(engine::check_each(engine, sources, definitions))
+        Ok::<_, !>(engine::check_each(engine, sources, definitions))
     });
     drop(loaded);
     match engine::summarize(found) {

@@ -49,7 +49,7 @@ struct Leader {
 
 impl Leader {
     fn admit(&self) -> Result<(), Status> {
-        match self.busy.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)) {
+        match self.busy.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)) {
             Ok(_) => Err(Status::resource_exhausted("too much is waiting; try again in a second")),
             Err(_) => Ok(()),
         }

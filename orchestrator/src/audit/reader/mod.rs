@@ -2,10 +2,7 @@
 //!
 //! The archive is read a few objects at a time, and only if the state lacks some of the requested records.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    convert::Infallible,
-};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use futures::{
@@ -156,7 +153,7 @@ impl Reader {
             let bytes = self.fetched.pop_front().expect("the first object has been fetched")?;
             let wanted = self.after + 1..=self.archive_through;
             let (key, object) = (object.key(archive), object.clone());
-            let records = Object::new(key, move |bytes| Ok::<_, Infallible>(archive::decode(&object, &bytes)));
+            let records = Object::new(key, move |bytes| Ok::<_, !>(archive::decode(&object, &bytes)));
             let entries = records.decode_in_pool(bytes).await?.unwrap_or_default().into_iter();
             for (key, entry) in entries.filter(|entry| wanted.contains(&entry.record.index)).map(keyed) {
                 self.merging.entry(key).or_insert(entry);

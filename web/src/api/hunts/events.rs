@@ -6,7 +6,6 @@
 
 use std::{
     collections::HashMap,
-    convert::Infallible,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -76,7 +75,7 @@ pub(super) async fn watch(scope: Scope) -> Result<impl IntoResponse, ApiError> {
             Err(error) => (Event::default().event("failure").data(json!({ "error": error }).to_string()), None),
         })
     });
-    let events = stream::iter(first).chain(changes).take_until(ended).map(Ok::<_, Infallible>);
+    let events = stream::iter(first).chain(changes).take_until(ended).map(Ok::<_, !>);
     // Without this header, nginx buffers the events.
     Ok(([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_INTERVAL))))
 }

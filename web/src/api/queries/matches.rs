@@ -1,7 +1,5 @@
 //! Lists and exports the matches of a query.
 
-use std::convert::Infallible;
-
 use authoring::{
     query::{QueryExport, QueryMatch},
     search_export::SearchExportFormat,
@@ -116,7 +114,7 @@ pub(super) async fn export(
     let chunks = stream::iter([format.header()]).chain(stream::unfold(export, Export::next_chunk));
     let disposition = format!("attachment; filename=\"{name}.{extension}\"");
     let headers = [(header::CONTENT_TYPE, content_type.to_owned()), (header::CONTENT_DISPOSITION, disposition)];
-    Ok((headers, Body::from_stream(chunks.map(Ok::<String, Infallible>))).into_response())
+    Ok((headers, Body::from_stream(chunks.map(Ok::<String, !>))).into_response())
 }
 
 /// An export in progress. It reads a segment's matches only when the client has read the previous ones.

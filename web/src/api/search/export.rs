@@ -1,7 +1,5 @@
 //! Streams all pages of a search as CSV or NDJSON.
 
-use std::convert::Infallible;
-
 use authoring::{
     search::SearchPage,
     search_export::{SearchExportFormat, SeenMatches},
@@ -90,7 +88,7 @@ pub(super) async fn export_search(
         SearchExportFormat::Ndjson => ("application/x-ndjson", "attachment; filename=\"search.ndjson\""),
     };
     let headers = [(header::CONTENT_TYPE, content_type), (header::CONTENT_DISPOSITION, disposition)];
-    Ok((headers, Body::from_stream(chunks.map(Ok::<String, Infallible>))).into_response())
+    Ok((headers, Body::from_stream(chunks.map(Ok::<String, !>))).into_response())
 }
 
 /// Returns the values of the parameter `corpus`. Fails if a parameter is unknown.

@@ -28,20 +28,20 @@ finished. After any other failure, there is no archive.
 
 Examples:
   dragnet rules query download loaders
-  dragnet rules query download loaders --output case-42.zip")]
+  dragnet rules query download loaders --out case-42.zip")]
 pub(super) struct Args {
     /// Name of the query
     name: Name,
     /// The file to create. It must not exist [default: NAME.zip]
-    #[arg(long, short, value_name = "FILE")]
-    output: Option<PathBuf>,
+    #[arg(long, short, aliases = ["output", "to"], value_name = "FILE")]
+    out: Option<PathBuf>,
 }
 
-pub(super) async fn run(Args { name, output }: Args, ctx: &mut Context) -> Result<()> {
-    let path = output.unwrap_or_else(|| format!("{name}.zip").into());
+pub(super) async fn run(Args { name, out }: Args, ctx: &mut Context) -> Result<()> {
+    let path = out.unwrap_or_else(|| format!("{name}.zip").into());
     let shown = one_line(&path.to_string_lossy());
     if path.symlink_metadata().is_ok() {
-        bail!("{shown} already exists; remove it, or choose another file with --output");
+        bail!("{shown} already exists; remove it, or choose another file with --out");
     }
     let dir = path.parent().filter(|dir| *dir != Path::new("")).unwrap_or(Path::new("."));
     let failed = || format!("failed to write {shown}");

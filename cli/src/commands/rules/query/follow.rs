@@ -28,7 +28,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct Output {
     /// Stop printing after this many matches. The query continues
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "N")]
     limit: Option<NonZeroU64>,
     /// Print one row for each match, and one with an `error` for everything that makes the result incomplete
     #[arg(long, value_name = "FORMAT")]

@@ -39,7 +39,7 @@ searches only the files that it has not covered.
 
 Deploying a query makes it a ruleset of the same name, without reading the files again.
 
-Exits with 4 if a stored file could not be searched, or if nothing was found and the search is incomplete.
+Exits with 4 if a file could not be searched, or if nothing was found and the search is incomplete.
 
 Examples:
   dragnet rules query loader.yar
@@ -66,8 +66,8 @@ pub struct Args {
     #[arg(long = "corpus", value_name = "NAME")]
     corpora: Vec<Name>,
     /// Start the query and print its name, without waiting for matches
-    #[arg(long, conflicts_with_all = ["limit", "format"])]
-    detach: bool,
+    #[arg(long, alias = "detach", conflicts_with_all = ["limit", "format"])]
+    no_wait: bool,
     #[command(flatten)]
     output: Output,
 }
@@ -107,9 +107,9 @@ enum Action {
     Deploy(deploy::Args),
     /// Save the matched files and archive members as one password-protected ZIP archive
     Download(download::Args),
-    /// Delete a query and its matches
-    #[command(after_help = "Example:\n  dragnet rules query delete loaders")]
-    Delete {
+    /// Remove a query and its matches
+    #[command(alias = "delete", after_help = "Example:\n  dragnet rules query remove loaders")]
+    Remove {
         /// Name of the query
         name: Name,
     },
@@ -132,7 +132,7 @@ pub(super) async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
         }
         Action::Deploy(args) => Box::pin(deploy::run(args, ctx)).await,
         Action::Download(args) => Box::pin(download::run(args, ctx)).await,
-        Action::Delete { name } => {
+        Action::Remove { name } => {
             ctx.cluster.delete_query(&name).await?;
             if ctx.out.is_json() {
                 return ctx.out.value(&json!({ "name": name, "deleted": true }));
@@ -143,7 +143,7 @@ pub(super) async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
 }
 
 async fn start(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { action: _, path, options, name, replace, corpora, detach, output } = args;
+    let Args { action: _, path, options, name, replace, corpora, no_wait, output } = args;
     output.check(&ctx.out)?;
     let file = path.filter(|path| path != Path::new("-"));
     if file.is_none() && stdin().is_terminal() {
@@ -162,7 +162,7 @@ async fn start(args: Args, ctx: &mut Context) -> Result<()> {
     };
     let artifact = authoring::push::encode(&compiled.artifact);
     let query = ctx.cluster.start_query(naming, artifact, corpora.iter().map(ToString::to_string).collect()).await?;
-    if detach {
+    if no_wait {
         return if ctx.out.is_json() { ctx.out.object(&query) } else { ctx.out.line(&query.name) };
     }
     announce(&query, ctx).await?;

@@ -1,7 +1,7 @@
 //! The hash functions from which Office derives keys.
 
 use md5::Md5;
-use sha1::{Digest as _, Sha1};
+use sha1::Sha1;
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 
 use crate::{error::Result, walker::Walker};

@@ -1,7 +1,7 @@
 //! The background task for one dataset's dark reads. For each queued answer, the task reads the same key from the
 //! dataset's other source and compares the two answers.
 
-use std::{collections::HashMap, convert::Infallible, sync::atomic::Ordering, time::Duration};
+use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
 use futures::future::join;
 use tokio::{task::yield_now, time::sleep};
@@ -29,12 +29,12 @@ type Queued<'a> = (&'a [u8], Reply<'a>, Variants);
 
 impl DarkRead {
     /// Runs the queued comparisons. Each source has its own queue, so that a slow one does not hold up the other.
-    pub(in crate::dark) async fn run_comparisons(&self) -> Infallible {
+    pub(in crate::dark) async fn run_comparisons(&self) -> ! {
         let comparisons = join(self.compare_with(Side::Current), self.compare_with(Side::Candidate));
         comparisons.instrument(info_span!("dark_read_comparison")).await.0
     }
 
-    async fn compare_with(&self, side: Side) -> Infallible {
+    async fn compare_with(&self, side: Side) -> ! {
         let Comparer { queue, client, is_down } = &self.comparers[side as usize];
         let mut size = self.initial_batch;
         loop {

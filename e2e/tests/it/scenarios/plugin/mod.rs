@@ -132,7 +132,7 @@ fn check_rule_changes(user: &User<'_>) -> Result<()> {
     for (line, expected) in [
         ("rules query draft.yar --name spare --corpus files-0 --detach", "spare"),
         ("rules query cancel spare", "spare"),
-        ("rules query delete spare", "deleted query spare"),
+        ("rules query remove spare", "deleted query spare"),
         ("rules query draft.yar --name tried --corpus files-0", "000000.txt"),
         ("rules query list", "tried"),
         ("rules query show tried", "000000.txt"),

@@ -76,7 +76,7 @@ Example:
     },
     /// List the files that share a PE file's imphash, signer or PDB path, with their hosts and findings
     #[command(after_help = "\
-Runs one search for each value, in stored files and archive members. The results include the file itself. Signers are \
+Runs one search for each value, in files and archive members. The results include the file itself. Signers are \
 compared by certificate, and signatures are not verified. Exits with 4 if a file that may be related could not be read.
 
 Examples:
@@ -95,7 +95,7 @@ Works for any format, and for archive members. Chooses up to 32 rare strings, an
 third of them, in ASCII or UTF-16. Packed files cannot be compared. Exits with 4 if the file has too few rare strings, \
 or if a file that may be similar could not be read.
 
-A path that no corpus has is read on this machine, and only the candidates among its strings are sent. Name a stored \
+A path that no corpus has is read on this machine, and only the candidates among its strings are sent. Name a \
 file whose hash is not recorded yet as SHA256@PATH.
 
 Examples:

@@ -46,7 +46,7 @@ pub(super) struct FilterArgs {
     /// Show only the file, archive member or inner archive with this SHA-256, or with its first 4 or more digits
     #[arg(long, value_name = "HASH", conflicts_with = "id")]
     sha256: Option<HashPrefix>,
-    /// Like --sha256, but only for the stored file
+    /// Like --sha256, but only for the file itself, not its archive members
     #[arg(long, value_name = "HASH", conflicts_with = "id")]
     file_sha256: Option<HashPrefix>,
     /// Show only findings first seen at or after this time: an age such as 2h, or a time such as 2026-11-22T13:44:00Z

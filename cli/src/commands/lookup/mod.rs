@@ -50,7 +50,7 @@ encrypted archives, are counted beside \"not seen\".
 Takes up to 1,500,000 hashes from text, CSV or JSON of up to 128 MiB, or from a PDF, XLSX, HTML, e-mail or compressed \
 file of up to 64 MiB. A warning names what is left out; `dragnet report` also searches for domains and other indicators.
 
-Exits with 4 if the answer for any hash is unknown, or if --path could not search some stored files, and otherwise \
+Exits with 4 if the answer for any hash is unknown, or if --path could not search some files, and otherwise \
 with 0. Files that are not opened yet, and so may have matching members, only cause a warning.
 
 Examples:
@@ -66,7 +66,7 @@ pub struct Args {
     /// Look up the hashes in this file, or in standard input with -
     #[arg(long, value_name = "FILE", group = "query")]
     file: Option<PathBuf>,
-    /// Find the stored files and archive members whose path contains this text, ignoring ASCII case
+    /// Find the files and archive members whose path contains this text, ignoring ASCII case
     #[arg(long, value_name = "TEXT", group = "query", conflicts_with_all = ["hashes", "file"])]
     path: Option<String>,
     /// With --path, do not search the names of archive members, which is faster

@@ -62,7 +62,7 @@ declare it with `dragnet corpus set CORPUS --dataset NAME:bad`.
 Examples:
   dragnet rules push my-rules/                          name the ruleset after the directory
   dragnet rules push webshells.yar --corpus incoming    hunt in one corpus only
-  dragnet rules push team/ --existing quiet             send no alerts for the files that are already stored
+  dragnet rules push team/ --existing quiet             send no alerts for existing files
   dragnet rules push team/ --check                      in a script, push only if nothing is lost
   dragnet rules push iocs.csv                           hunt for a list of hashes
   dragnet rules push build/out --name webshells
@@ -95,7 +95,7 @@ pub struct Push {
     #[arg(long, value_name = "DURATION", default_value = "1h", requires = "selective_first")]
     #[arg(value_parser = crate::parse::positive_duration)]
     selective_timeout: Duration,
-    /// Whether new and changed rules alert on the files that are already stored. Later files always alert [default:
+    /// Whether new and changed rules alert on existing files. Later files always alert [default:
     /// alert]
     #[arg(long, value_parser = crate::parse::existing())]
     existing: Option<Existing>,

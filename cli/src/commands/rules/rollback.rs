@@ -47,8 +47,8 @@ pub struct Rollback {
     /// Skip the preview
     #[arg(long)]
     no_test: bool,
-    /// Whether the restored rules alert on stored files that had no finding before. Later files always alert [default:
-    /// alert]
+    /// Whether the restored rules alert on existing files that had no finding before. Later files always alert
+    /// [default: alert]
     #[arg(long, value_parser = crate::parse::existing())]
     existing: Option<Existing>,
     /// Change the scheduling priority [default: the ruleset's priority]

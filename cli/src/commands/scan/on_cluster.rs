@@ -31,7 +31,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let (rulesets, stored) = (&args.rulesets, args.stored);
     let limits = args.archives.limits();
     if stored && args.archives.is_set() {
-        let text = "stored files use their corpus's archive settings; change them with `dragnet corpus set`";
+        let text = "the files of a corpus use its archive settings; change them with `dragnet corpus set`";
         return Err(UsageError(text.to_owned()).into());
     }
     let passwords = args.archives.upload_passwords()?;
@@ -183,7 +183,7 @@ fn stored_file(name: &Path) -> Result<Named> {
         return Ok(Named::StoredPath(percent_encoding::percent_decode(path).collect()));
     }
     if !bytes.starts_with(b"/") && !bytes.windows(3).any(|part| part == b"://") {
-        let text = format!("{}: specify a stored file by its absolute path, URL or SHA-256", name.display());
+        let text = format!("{}: specify a file of a corpus by its absolute path, URL or SHA-256", name.display());
         return Err(UsageError(text).into());
     }
     Ok(Named::StoredPath(bytes.to_vec()))

@@ -13,7 +13,7 @@ use crate::demo::{bad_hashes, datasets::Dataset, inbox, progress::during, result
 
 impl Demo<'_> {
     pub(super) async fn new_hashes(&mut self, dataset: &Dataset) -> Result<()> {
-        self.heading(5, "New hashes: a list of bad hashes is updated, and applies to the stored files")?;
+        self.heading(5, "New hashes: a list of bad hashes is updated, and applies to the existing files")?;
         let before = inbox::all_findings(self.cluster).await?;
         let publish = bad_hashes::publish(dataset, 2, self.story, story::KEY_COLLECTOR);
         let version = during(self.out, &"building the dataset", Box::pin(publish)).await?;

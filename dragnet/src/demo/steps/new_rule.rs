@@ -16,7 +16,7 @@ use crate::demo::{feed, inbox, progress::during, results, story};
 impl Demo<'_> {
     /// Updates the feed. `before` has the findings from before the update.
     pub(super) async fn new_rule(&mut self, before: &[Finding]) -> Result<()> {
-        self.heading(4, "New rule: the feed is updated, and only its new rule runs on the stored files")?;
+        self.heading(4, "New rule: the feed is updated, and only its new rule runs on the existing files")?;
         let started = Instant::now();
         let revision = during(self.out, &"polling the feed", Box::pin(self.feed.update(self.cluster))).await?;
         self.wait_for_version(feed::RULESET, revision.version).await?;

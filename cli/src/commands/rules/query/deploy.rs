@@ -30,7 +30,7 @@ are read. Files that arrived after the query started always alert. In a terminal
 preview as a push.
 
 With --into, the query's files become part of a new version of that ruleset, and the query is deleted. Its rules then run \
-over the stored files again.
+over the existing files again.
 
 Examples:
   dragnet rules query deploy loaders --existing quiet                alert only on new files

@@ -6,7 +6,7 @@ use futures::future::select_ok;
 use protocol::dialer::Dialer;
 use tokio::time::timeout;
 
-use crate::args::DEFAULT_CLUSTER;
+use crate::{args::DEFAULT_CLUSTER, kubectl::plugin};
 
 /// Timeout for detecting a cluster. Local members respond in milliseconds, and the hint is not worth a longer wait.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,8 +32,21 @@ const CLUSTER_HINTS: &str = "
 dragnet --help lists every command.
 ";
 
+const PLUGIN_HINTS: &str = "\
+kubectl dragnet runs commands on the Dragnet cluster of a namespace. To get started:
+
+  kubectl dragnet status       show the cluster's health
+  kubectl dragnet findings     show the findings
+  kubectl dragnet ui           open the web UI
+
+kubectl dragnet --help lists every command.
+";
+
 /// Returns the text to print when no command is given.
 pub async fn text() -> String {
+    if plugin::is_active() {
+        return PLUGIN_HINTS.to_owned();
+    }
     let cluster = std::env::var("DRAGNET_CLUSTER").unwrap_or_else(|_unset| DEFAULT_CLUSTER.to_owned());
     match first_reachable(cluster.split(',')).await {
         Some(address) => format!("A cluster is running at {address}.\n{CLUSTER_HINTS}"),

@@ -14,6 +14,7 @@ use sql::QueryError;
 use telemetry::exit;
 
 use crate::{
+    kubectl::plugin,
     render::{StdoutClosed, eprint_line, one_line, plural},
     signals::Interrupted,
 };
@@ -149,6 +150,10 @@ fn call_help(error: &CallError, is_tls_failure: bool) -> Option<&'static str> {
         CallError::NoLeader { .. } if is_tls_failure => Some(
             "you and the cluster do not trust the same CA, or a certificate has expired; check --identity or \
              DRAGNET_IDENTITY, or run `dragnet login` for a cluster in Kubernetes",
+        ),
+        CallError::NoLeader { .. } if plugin::is_active() => Some(
+            "`kubectl dragnet status` shows which members are reachable, and `kubectl describe orchestrator` shows the \
+             cluster's conditions",
         ),
         CallError::NoLeader { .. } => Some(
             "start a local cluster with `dragnet up`, or select a running one with --cluster HOST:PORT or \

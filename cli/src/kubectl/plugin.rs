@@ -4,7 +4,7 @@
 //! or Site, forward a port to it, and get a client certificate if required. The namespace selects the tenant. Commands
 //! that need no cluster run as usual.
 
-use std::{ffi::OsString, path::PathBuf, sync::Arc};
+use std::{ffi::OsString, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Parser as _;
@@ -39,9 +39,12 @@ pub struct Invocation {
 ///
 /// Fails if kubectl is missing or fails, or if the Orchestrator or Site is ambiguous.
 pub fn detect() -> Option<Result<Invocation>> {
-    let mut args = std::env::args_os();
-    let program = PathBuf::from(args.next()?);
-    (program.file_stem()? == NAME).then(|| prepare(&args.collect::<Vec<_>>()))
+    is_active().then(|| prepare(&std::env::args_os().skip(1).collect::<Vec<_>>()))
+}
+
+/// Returns whether the program was started as `kubectl-dragnet`.
+pub fn is_active() -> bool {
+    std::env::args_os().next().is_some_and(|program| Path::new(&program).file_stem().is_some_and(|stem| stem == NAME))
 }
 
 /// The command line, split into three parts: kubectl's options, the name of the Orchestrator or Site, and the arguments

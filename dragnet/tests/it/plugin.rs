@@ -280,5 +280,7 @@ fn command_that_reaches_no_leader_reports_the_cause() {
         let output = desktop.plugin("corpus list").env("FORWARDED_PORT", &port).output().unwrap();
         let printed = stderr(&output);
         assert!(output.status.code() == Some(1) && printed.contains(error) && printed.contains(&warning), "{printed}");
+        let has_help = printed.contains("help: `kubectl dragnet status` shows");
+        assert!(has_help == (error == "no leader answered") && !printed.contains("dragnet up"), "{printed}");
     }
 }

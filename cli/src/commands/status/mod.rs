@@ -22,6 +22,7 @@ use types::Digest;
 use super::{Context, alerts};
 use crate::{
     args::DEFAULT_CLUSTER,
+    kubectl::plugin,
     render::{Align, Out, Table, awaited_datasets, count, elapsed, one_line, plural},
     report::notify,
 };
@@ -138,6 +139,9 @@ pub(super) async fn run(lists_jobs: bool, ctx: &mut Context) -> Result<()> {
             if let Err(error) = response {
                 notify(format!("{address} is unreachable: {}", error.root_cause()));
             }
+        }
+        if plugin::is_active() {
+            bail!("no member is reachable; `kubectl describe orchestrator` shows the cluster's conditions");
         }
         bail!(
             "no member is reachable; start a local cluster with `dragnet up`, or select one with --cluster HOST:PORT"

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::{Context, file::sightings};
 use crate::{
     render::{
-        Align, Out, Table, count,
+        Align, Out, Styled, Table, Tone, count,
         coverage::{EXIT_UNKNOWN, describe_skipped, warn},
         one_line, plural, shell_quote, utc,
     },
@@ -90,7 +90,7 @@ fn print_list(list: &HostList, out: &mut Out) -> Result<()> {
         out.value(&json!({ "summary": summary }))?;
     } else if *has_patterns {
         if !items.is_empty() {
-            out.line(table(items))?;
+            out.styled(table(items))?;
         }
         out.flush()?;
         notify(one_line(&gaps.summarize(headline(list), None)));
@@ -164,7 +164,7 @@ fn print_detail(detail: &HostDetail, hits: &Sightings, out: &mut Out) -> Result<
     if out.is_json() {
         out.object(detail)?;
     } else {
-        describe(detail).into_iter().try_for_each(|line| out.line(one_line(&line)))?;
+        describe(detail).into_iter().try_for_each(|line| out.styled(line))?;
         for line in describe_skipped(&host.skipped) {
             out.line(line)?;
         }
@@ -186,7 +186,7 @@ fn print_detail(detail: &HostDetail, hits: &Sightings, out: &mut Out) -> Result<
     }
 }
 
-fn describe(detail: &HostDetail) -> Vec<String> {
+fn describe(detail: &HostDetail) -> Vec<Styled> {
     let Host { name, corpora, files, findings, reasons, causes, reports, .. } = &detail.host;
     let HostFiles { total, scanned, pending, unscanned } = *files;
     let severity = findings.severity_level.map_or_else(String::new, |level| format!(", up to {level}"));
@@ -210,7 +210,11 @@ fn describe(detail: &HostDetail) -> Vec<String> {
     );
     let omitted = files.unscanned.saturating_sub(detail.unscanned_files.len() as u64);
     rows.extend((omitted > 0).then(|| ("unscanned", format!("and {} more", count(omitted)))));
-    rows.into_iter().map(|(label, value)| format!("{label:<14} {value}")).collect()
+    let line = |(label, value): (&str, String)| {
+        let tone = if label == "status" { Tone::of_state(&value) } else { None };
+        Styled::from(format!("{label:<14} ")).then(Styled::new(one_line(&value), tone))
+    };
+    rows.into_iter().map(line).collect()
 }
 
 fn note_other_corpora(corpora: &[String]) {

@@ -147,7 +147,7 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
             estimator.estimate(hunt).map_or("-".to_owned(), |eta| eta.text()),
         ]);
     }
-    ctx.out.line(table)?;
+    ctx.out.styled(table)?;
     for hunt in &hunts {
         let (ruleset, corpus) = (key_name(hunt.ruleset.as_ref()), key_name(hunt.corpus.as_ref()));
         if let Some(failure) = estimator.estimate(hunt).and_then(|eta| retry_text(&eta)) {

@@ -16,7 +16,10 @@ use super::{
     Context,
     lint_warnings::{self, ConfigMaps},
 };
-use crate::{render::plural, report::AlreadyReported};
+use crate::{
+    render::{Styled, Tone, plural},
+    report::AlreadyReported,
+};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -81,7 +84,8 @@ fn print(ctx: &mut Context, manifest: &Manifest, severity: Severity, message: &s
     if ctx.out.is_json() {
         ctx.out.value(&json!({ "file": file, "kind": kind, "name": name, key: message }))?;
     } else {
-        ctx.out.line(format!("{file}: {kind} {name}: {label}{message}"))?;
+        let problem = Styled::new(label, Tone::Warning).then(message);
+        ctx.out.styled(Styled::from(format!("{file}: {kind} {name}: ")).then(problem))?;
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use types::{Cause, FileVerdict, Name};
 
 use super::Context;
 use crate::{
-    render::{Out, coverage::EXIT_UNKNOWN, one_line},
+    render::{Out, Styled, coverage::EXIT_UNKNOWN, one_line},
     report::{CheckFailed, notify},
 };
 
@@ -71,7 +71,7 @@ fn print(answer: &VerdictAnswer, out: &mut Out) -> Result<()> {
     if out.is_json() {
         return out.value(&serde_json::to_value(answer)?);
     }
-    out.line(format!("{}: {}", one_line(&answer.key), answer.verdict))?;
+    out.styled(Styled::from(one_line(&answer.key)).then(": ").then(Styled::state(answer.verdict)))?;
     let rulesets: Vec<_> = answer.rulesets.iter().map(|(name, version)| format!("{name} v{version}")).collect();
     let rulesets = protocol::non_empty(rulesets.join(", "));
     let causes = protocol::non_empty(answer.causes.join(", "));

@@ -8,7 +8,7 @@ use findings::{Enrichment, Finding, LookupResult, Match, ndjson};
 use serde::Serialize;
 use types::{Severity, Timestamp};
 
-use crate::render::{Align, Out, Table, count, escape_bytes, file_name, one_line, plural, utc};
+use crate::render::{Align, Out, Styled, Table, Tone, count, escape_bytes, file_name, one_line, plural, utc};
 
 /// Maximum number of bytes or wide characters shown per match. For a longer match, its length is shown too.
 const MAX_MATCH_BYTES: usize = 60;
@@ -20,11 +20,15 @@ const MAX_VALUE_BYTES: usize = 80;
 /// rule's author.
 ///
 /// `rule` is the rule's display name; see [`RuleSummary::name`].
-pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> String {
-    let severity = severity_label(finding).map_or(String::new(), |severity| format!("  [{severity}]"));
-    let file = corpus::display_key(&finding.full_path());
-    let mut text = format!("{}/{rule}{severity}  {file}", finding.ruleset);
-    text.extend(finding.host.iter().map(|host| format!("  host {host}")));
+pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> Styled {
+    let mut text = Styled::from(format!("{}/{rule}  ", finding.ruleset));
+    if let Some(severity) = severity_label(finding) {
+        text.push(Styled::new(format!("[{severity}]"), Tone::of_severity(&severity)).then("  "));
+    }
+    text.push_str(&corpus::display_key(&finding.full_path()));
+    if let Some(host) = &finding.host {
+        text.push_str(&format!("  host {host}"));
+    }
     for fact in &finding.enrichment {
         text.push_str("  ");
         text.push_str(&format_enrichment(fact));
@@ -189,16 +193,16 @@ impl RuleSummary {
         })
     }
 
-    pub fn table(&self) -> String {
+    pub fn table(&self) -> Styled {
         self.render(false)
     }
 
     /// Returns the table with the time of each rule's first finding.
-    pub fn table_with_times(&self) -> String {
+    pub fn table_with_times(&self) -> Styled {
         self.render(true)
     }
 
-    fn render(&self, with_times: bool) -> String {
+    fn render(&self, with_times: bool) -> Styled {
         let (left, right) = (Align::Left, Align::Right);
         let with_members = self.stats().any(|stats| stats.members > 0);
         let mut columns = vec![("ruleset", left), ("rule", left), ("severity", left), ("files", right)];
@@ -223,7 +227,7 @@ impl RuleSummary {
                 table.cells(&cells);
             }
         }
-        format!("\n{table}")
+        Styled::from("\n").then(table)
     }
 }
 

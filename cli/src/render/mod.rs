@@ -15,7 +15,9 @@ mod progress;
 pub mod receipt;
 mod shell_quote;
 pub mod skipped;
+mod styled;
 mod table;
+mod tone;
 pub mod unreadable;
 
 pub use bar::{HuntBars, ScanBar, StatusLine};
@@ -25,9 +27,11 @@ pub use diff::unified_diffs;
 pub use escape::{escape_control, escape_control_bytes, escape_control_json, one_line};
 pub use number::{bytes, elapsed, percent, rate, utc};
 pub use out::{
-    Out, StdoutClosed, eprint_bytes, eprint_colored, eprint_json, eprint_line, print_bytes, stderr_is_terminal,
-    stdout_is_terminal,
+    Out, StdoutClosed, eprint_bytes, eprint_colored, eprint_json, eprint_line, eprint_styled, print_bytes,
+    stderr_has_color, stderr_is_terminal, stdout_is_terminal,
 };
 pub use progress::{Progress, Speed};
 pub use shell_quote::shell_quote;
+pub use styled::Styled;
 pub use table::{Align, Table};
+pub use tone::Tone;

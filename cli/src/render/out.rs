@@ -12,13 +12,14 @@ use std::{
     thread,
 };
 
+use anstream::{AutoStream, ColorChoice, stream::RawStream};
 use anyhow::{Context as _, Result};
 use indicatif::ProgressDrawTarget;
 use serde::Serialize;
 use telemetry::output::write_stderr;
 use tokio::sync::oneshot;
 
-use super::{escape_control, escape_control_bytes, escape_control_json};
+use super::{Styled, escape_control, escape_control_bytes, escape_control_json};
 
 /// The error for a closed standard output, as when `head` exits.
 #[derive(Debug)]
@@ -42,9 +43,20 @@ fn stderr() -> Stderr {
     std::io::stderr()
 }
 
-/// Writes an escaped line to standard error. Ignores write errors, which could not be reported anywhere.
+/// Returns whether to write color codes to a stream: it is a terminal that has color, and neither `NO_COLOR` nor
+/// `CLICOLOR=0` is set. A pipe never gets them, even with `CLICOLOR_FORCE`.
+fn has_color(stream: &impl RawStream) -> bool {
+    anstream::stream::IsTerminal::is_terminal(stream) && AutoStream::choice(stream) != ColorChoice::Never
+}
+
+/// Writes an escaped line to standard error, with its label in color; see [`Styled::message`].
 pub fn eprint_line(text: impl Display) {
-    write_stderr(format!("{}\n", escape_control(&text.to_string())).as_bytes());
+    eprint_styled(&Styled::message(text.to_string()));
+}
+
+/// Writes an escaped line to standard error. Ignores write errors, which could not be reported anywhere.
+pub fn eprint_styled(text: &Styled) {
+    write_stderr((text.render(stderr_has_color()) + "\n").as_bytes());
 }
 
 /// Writes a line of JSON to standard error.
@@ -53,9 +65,14 @@ pub fn eprint_json(text: &str) {
 }
 
 /// Writes text with color codes to standard error. The caller must escape untrusted parts, and should use color only if
-/// [`stderr_is_terminal`] returns true.
+/// [`stderr_has_color`] returns true.
 pub fn eprint_colored(text: &str) -> Result<()> {
     stderr().write_all(text.as_bytes()).context("failed to write to standard error")
+}
+
+/// Returns whether standard error should get color codes.
+pub fn stderr_has_color() -> bool {
+    has_color(&stderr())
 }
 
 /// Returns whether standard error is a terminal.
@@ -90,6 +107,7 @@ pub struct Out {
     json: bool,
     terminal: bool,
     bars: bool,
+    color: bool,
     /// The lines of JSON so far, if they are collected instead of printed.
     captured: Option<Vec<String>>,
 }
@@ -97,7 +115,8 @@ pub struct Out {
 impl Out {
     pub fn new(json: bool) -> Self {
         let bars = !json && !ProgressDrawTarget::stdout().is_hidden();
-        Self { stdout: BufWriter::new(stdout()), json, terminal: stdout_is_terminal(), bars, captured: None }
+        let color = !json && has_color(&stdout());
+        Self { stdout: BufWriter::new(stdout()), json, terminal: stdout_is_terminal(), bars, color, captured: None }
     }
 
     /// Creates a JSON output that keeps its lines for [`Self::into_captured`].
@@ -128,6 +147,12 @@ impl Out {
     /// Writes a line of text with control characters escaped.
     pub fn line(&mut self, text: impl Display) -> Result<()> {
         let written = writeln!(self.stdout, "{}", escape_control(&text.to_string()));
+        written.map_err(write_error)
+    }
+
+    /// Like [`Self::line`], but in color if standard output has color.
+    pub fn styled(&mut self, text: impl Into<Styled>) -> Result<()> {
+        let written = writeln!(self.stdout, "{}", text.into().render(self.color));
         written.map_err(write_error)
     }
 

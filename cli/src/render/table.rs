@@ -1,11 +1,11 @@
-//! Borderless text tables.
+//! Borderless text tables. Columns of severities and states have color, and are recognized by their titles.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use anyhow::Result;
 use unicode_width::UnicodeWidthStr as _;
 
-use super::{Out, one_line};
+use super::{Out, Styled, Tone, one_line};
 
 /// Maximum number of rows per page. A page also ends at `PAGE_BYTES`.
 const PAGE_ROWS: usize = 1_000;
@@ -20,10 +20,38 @@ pub enum Align {
     Right,
 }
 
-/// A table that is printed whole with `Display`, or page by page in bounded memory with [`Table::print_full_page`].
+/// The kind of values in a column, which decides their color.
+#[derive(Clone, Copy, Debug)]
+enum Content {
+    Severities,
+    States,
+    Other,
+}
+
+impl Content {
+    fn of_title(title: &str) -> Self {
+        match title.to_lowercase().as_str() {
+            "severity" => Self::Severities,
+            "answer" | "result" | "role" | "state" | "status" | "verdict" => Self::States,
+            _ => Self::Other,
+        }
+    }
+
+    fn tone(self, cell: &str) -> Option<Tone> {
+        match self {
+            Self::Severities => Tone::of_severity(cell),
+            Self::States => Tone::of_state(cell),
+            Self::Other => None,
+        }
+    }
+}
+
+/// A table that is printed whole with [`Out::styled`], or page by page in bounded memory with
+/// [`Table::print_full_page`]. `Display` formats it without color.
 #[derive(Debug)]
 pub struct Table {
     aligns: Vec<Align>,
+    contents: Vec<Content>,
     /// Column widths in terminal cells.
     widths: Vec<usize>,
     /// The rows that are not printed yet, including the header.
@@ -35,7 +63,9 @@ impl Table {
     /// Creates a table from its columns' titles and alignments, from left to right.
     pub fn new(columns: &[(&str, Align)]) -> Self {
         let aligns = columns.iter().map(|(_, align)| *align).collect();
-        let mut table = Self { aligns, widths: vec![1; columns.len()], rows: Vec::new(), bytes: 0 };
+        let contents = columns.iter().map(|(title, _)| Content::of_title(title)).collect();
+        let widths = vec![1; columns.len()];
+        let mut table = Self { aligns, contents, widths, rows: Vec::new(), bytes: 0 };
         table.cells(&columns.iter().map(|(title, _)| title.to_uppercase()).collect::<Vec<_>>());
         table
     }
@@ -69,7 +99,7 @@ impl Table {
 
     /// Prints the rows that are not printed yet.
     pub fn print_pending(&mut self, out: &mut Out) -> Result<()> {
-        self.rows.iter().try_for_each(|row| out.line(self.line(row)))?;
+        self.lines().try_for_each(|line| out.styled(line))?;
         self.start_page();
         Ok(())
     }
@@ -84,29 +114,44 @@ impl Table {
         self.widths.iter_mut().for_each(|width| *width = MAX_CARRIED_WIDTH.min(*width));
     }
 
-    fn line(&self, row: &[String]) -> String {
-        let mut line = String::new();
-        for ((cell, width), align) in row.iter().zip(&self.widths).zip(&self.aligns) {
-            let padding = " ".repeat(width - cell.width());
-            match align {
-                Align::Left => line.extend([cell.as_str(), &padding, "  "]),
-                Align::Right => line.extend([padding.as_str(), cell, "  "]),
+    fn lines(&self) -> impl Iterator<Item = Styled> {
+        self.rows.iter().map(|row| self.line(row))
+    }
+
+    fn line(&self, row: &[String]) -> Styled {
+        let mut line = Styled::default();
+        for (column, cell) in row.iter().enumerate() {
+            let padding = " ".repeat(self.widths[column] - cell.width());
+            let (before, after) = match self.aligns[column] {
+                Align::Left => ("", padding.as_str()),
+                Align::Right => (padding.as_str(), ""),
+            };
+            line.push_str(before);
+            match self.contents[column].tone(cell) {
+                Some(tone) => line.push(Styled::new(cell, tone)),
+                None => line.push_str(cell),
             }
+            line.push_str(after);
+            line.push_str("  ");
         }
-        line.truncate(line.trim_end().len());
+        line.truncate_white_space();
         line
+    }
+
+    fn text(&self) -> Styled {
+        self.lines().reduce(|text, line| text.then("\n").then(line)).unwrap_or_default()
+    }
+}
+
+impl From<Table> for Styled {
+    fn from(table: Table) -> Self {
+        table.text()
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (number, row) in self.rows.iter().enumerate() {
-            if number > 0 {
-                f.write_char('\n')?;
-            }
-            f.write_str(&self.line(row))?;
-        }
-        Ok(())
+        f.write_str(&self.text())
     }
 }
 
@@ -126,6 +171,19 @@ mod tests {
         table.row(["漢字\n".to_owned(), String::new()]);
         table.row(["漢字".to_owned(), "6".to_owned()]);
         assert_eq!(table.to_string(), "NAME      FILES\nprograms  1,234\nx             5\n漢字\\n\n漢字          6");
+    }
+
+    #[test]
+    fn color_does_not_change_widths() {
+        let mut table = Table::new(&[("severity", Align::Left), ("name", Align::Left), ("state", Align::Left)]);
+        table.row(["high", "failing", "ok "].map(str::to_owned));
+        table.row(["-", "\x1b[1m", ""].map(str::to_owned));
+        let table = Styled::from(table);
+        assert_eq!(table.render(false), "SEVERITY  NAME     STATE\nhigh      failing  ok\n-         \\x1b[1m");
+        assert_eq!(
+            table.render(true),
+            "SEVERITY  NAME     STATE\n\x1b[31mhigh\x1b[0m      failing  \x1b[32mok\x1b[0m\n-         \\x1b[1m"
+        );
     }
 
     #[test]

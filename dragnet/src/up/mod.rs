@@ -37,7 +37,7 @@ use anyhow::{Result, anyhow};
 use cli::{
     args::DEFAULT_CLUSTER,
     parse,
-    render::{Out, eprint_line, plural},
+    render::{Out, Styled, eprint_styled, plural},
     report::UsageError,
     signals::StopSignals,
 };
@@ -358,7 +358,7 @@ pub(crate) async fn shut_down(cluster: &LocalCluster, web: &LocalWeb, stop: &mut
 
 /// Prints a status line. Ignores write errors, so that a closed terminal does not prevent shutdown.
 pub(crate) fn print_status(line: &str) {
-    eprint_line(format!("dragnet up: {line}"));
+    eprint_styled(&Styled::from("dragnet up: ").then(Styled::message(line)));
 }
 
 fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, metrics: SocketAddr, out: &mut Out) -> Result<()> {

@@ -149,6 +149,7 @@ fn dumb_terminal_gets_findings_and_warnings() {
     let shown = |terminal: &str| {
         let mut script = Command::new("script");
         script.args(["--quiet", "--return", "--command", &command, "/dev/null"]).env("TERM", terminal);
+        script.env_remove("CI");
         let output = script.stdin(Stdio::null()).current_dir(dir.path()).output().unwrap();
         assert_eq!(output.status.code(), Some(0), "{output:?}");
         stdout(&output)
@@ -156,7 +157,7 @@ fn dumb_terminal_gets_findings_and_warnings() {
     for terminal in ["dumb", "xterm"] {
         let text = shown(terminal);
         assert!(text.contains("$a  evil  and 1 more\r\n"), "{terminal}: {text:?}");
-        assert!(text.contains("warning: failed to scan pipe: it is a pipe"), "{terminal}: {text:?}");
+        assert!(text.contains(" failed to scan pipe: it is a pipe"), "{terminal}: {text:?}");
         assert_eq!(text.contains('\u{1b}'), terminal == "xterm", "{text:?}");
     }
 }

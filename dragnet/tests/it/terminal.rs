@@ -28,6 +28,7 @@ impl Terminal {
             .envs(dragnet.get_envs().filter_map(|(name, value)| Some((name, value?))))
             .env("SHELL", "/bin/sh")
             .env("DRAGNET", dragnet.get_program())
+            .env("NO_COLOR", "1")
             .env_remove("CI")
             .current_dir(cluster.write_dir(".", &[]))
             .stdin(Stdio::piped())

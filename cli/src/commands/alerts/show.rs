@@ -9,7 +9,7 @@ use types::{AlertFilter, Name};
 use super::view::{self, NO_DESTINATIONS};
 use crate::{
     commands::{Context, rules::unrouted},
-    render::{Align, Table, count, one_line, plural, utc},
+    render::{Align, Styled, Table, count, one_line, plural, utc},
 };
 
 pub(super) async fn list(ctx: &mut Context) -> Result<()> {
@@ -28,7 +28,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
         let text = [name.to_string(), settings.format.to_string(), origin.clone(), view::state_text(status)];
         table.cells(&[&text[..], &[due, delivered, pending, held_back, failed].map(count)[..]].concat());
     }
-    ctx.out.line(table)?;
+    ctx.out.styled(table)?;
     for destination in &destinations {
         let notes = [
             view::approval_hint(destination),
@@ -53,7 +53,7 @@ pub(super) async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     }
     let mut details = details(&destination);
     details.extend(warnings.iter().flat_map(unrouted::describe_destination).map(|line| ("warning", line)));
-    ctx.out.line(view::receipt(&destination, details))
+    ctx.out.styled(Styled::with_state_in_heading(view::receipt(&destination, details)))
 }
 
 /// Returns a destination's settings as pairs of label and value, for display.

@@ -51,7 +51,7 @@ pub(super) async fn show(ctx: &mut Context) -> Result<()> {
         ]);
     }
     ctx.out.line(format!("cluster {}, term {}", status.cluster_id, status.term))?;
-    ctx.out.line(table)
+    ctx.out.styled(table)
 }
 
 fn role(member: &v1::Member) -> &'static str {

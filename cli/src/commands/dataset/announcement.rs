@@ -5,7 +5,7 @@ use dataset::{AnnounceOutcome, Announced, Rollback, VersionId};
 use serde_json::json;
 
 use super::{list::describe_key_loss, now, open};
-use crate::{commands::Context, report::notify};
+use crate::{commands::Context, render::Styled, report::notify};
 
 #[derive(Debug, clap::Args)]
 pub struct VersionArgs {
@@ -59,7 +59,7 @@ pub(super) async fn pin(args: VersionArgs, ctx: &mut Context) -> Result<()> {
     }
     ctx.out.line(format!("version {version} is pinned and is served regardless of announcements"))?;
     match bad {
-        Some(bad) => ctx.out.line(format!("warning: it is marked bad: {}", bad.reason)),
+        Some(bad) => ctx.out.styled(Styled::message(format!("warning: it is marked bad: {}", bad.reason))),
         None => Ok(()),
     }
 }

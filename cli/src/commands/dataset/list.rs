@@ -52,7 +52,7 @@ pub(super) async fn run(url: &str, ctx: &mut Context) -> Result<()> {
             }
         }
     }
-    if ctx.out.is_json() { Ok(()) } else { ctx.out.line(table) }
+    if ctx.out.is_json() { Ok(()) } else { ctx.out.styled(table) }
 }
 
 fn to_json(

@@ -15,7 +15,7 @@ use crate::{
         Context,
         rules::{reads, unrouted},
     },
-    render::{Align, Table, count, elapsed, one_line, plural, utc},
+    render::{Align, Styled, Table, Tone, count, elapsed, one_line, plural, utc},
 };
 
 pub(super) async fn list(ctx: &mut Context) -> Result<()> {
@@ -42,7 +42,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
             one_line(&feed.source),
         ]);
     }
-    ctx.out.line(table)?;
+    ctx.out.styled(table)?;
     match feeds.iter().find(|feed| !matches!(feed.status.state, FeedState::Current | FeedState::Pending)) {
         Some(feed) => ctx.out.line(format!("for details: dragnet feeds show {}", feed.ruleset)),
         None => Ok(()),
@@ -58,7 +58,9 @@ pub(super) async fn one(name: &Name, ctx: &mut Context) -> Result<()> {
         return ctx.out.value(&object);
     }
     for (label, value) in status_rows(&feed).into_iter().chain(settings_rows(&feed)) {
-        value.map_or(Ok(()), |value| ctx.out.line(format!("{label:<12} {}", one_line(&value))))?;
+        let Some(value) = value else { continue };
+        let tone = if label == "state" { Tone::of_state(&value) } else { None };
+        ctx.out.styled(Styled::from(format!("{label:<12} ")).then(Styled::new(one_line(&value), tone)))?;
     }
     let approval = feed.approval.is_none().then(|| format!("to approve it: {}", approve_command(name, &feed.source)));
     let failure = feed.status.error.as_ref().map(|error| format!("the last poll failed: {}", one_line(error)));

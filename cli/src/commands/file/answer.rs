@@ -4,7 +4,7 @@ use client::answer::{AnswerFinding, AnswerHunt, FileAnswer};
 use types::MEMBER_SEPARATOR;
 
 use super::datasets;
-use crate::render::{count, one_line, plural, utc};
+use crate::render::{Styled, Tone, count, one_line, plural, utc};
 
 /// Maximum number of lines for findings.
 const MAX_FINDING_LINES: usize = 20;
@@ -19,37 +19,41 @@ pub(in crate::commands) enum Detail {
 
 /// Formats a label and its value, aligned with the other lines about a file.
 pub(super) fn labelled(label: &str, value: &str) -> String {
-    format!("{label:<12} {}", one_line(value))
+    line(label, one_line(value)).to_string()
+}
+
+fn line(label: &str, value: impl Into<Styled>) -> Styled {
+    Styled::from(format!("{label:<12} ")).then(value)
 }
 
 /// Formats the result, the findings, the hunts and the dataset values, in that order.
-pub(in crate::commands) fn describe(answer: &FileAnswer, detail: Detail) -> Vec<String> {
-    let mut lines = vec![labelled("result", &format!("{}: {}", answer.result, answer.reason))];
+pub(in crate::commands) fn describe(answer: &FileAnswer, detail: Detail) -> Vec<Styled> {
+    let mut lines = vec![line("result", Styled::state(answer.result).then(": ").then(one_line(&answer.reason)))];
     if let Some(remedy) = &answer.remedy {
-        lines.push(labelled("help", remedy));
+        lines.push(labelled("help", remedy).into());
     }
     if let Some(time) = answer.listed_at {
-        lines.push(labelled("as of", &format!("the listing at {}", utc(time.0))));
+        lines.push(labelled("as of", &format!("the listing at {}", utc(time.0))).into());
     }
     if let Some(unexplained) = &answer.unexplained {
-        lines.push(labelled("unexplained", unexplained));
+        lines.push(labelled("unexplained", unexplained).into());
     }
     lines.extend(describe_findings(answer));
     for hunt in &answer.hunts {
         if detail == Detail::Brief && hunt.reason.is_none() {
             continue;
         }
-        lines.push(labelled("hunt", &describe_hunt(hunt, answer)));
+        lines.push(labelled("hunt", &describe_hunt(hunt, answer)).into());
         if let Some(remedy) = hunt.remedy.as_ref().filter(|remedy| Some(*remedy) != answer.remedy.as_ref()) {
-            lines.push(labelled("help", remedy));
+            lines.push(labelled("help", remedy).into());
         }
     }
-    lines.extend(datasets::describe_all(answer).iter().map(|line| labelled("dataset", line)));
+    lines.extend(datasets::describe_all(answer).iter().map(|value| line("dataset", one_line(value))));
     lines
 }
 
 /// Formats one line for each group of findings that differ only in their places.
-fn describe_findings(answer: &FileAnswer) -> Vec<String> {
+fn describe_findings(answer: &FileAnswer) -> Vec<Styled> {
     let mut groups: Vec<(&AnswerFinding, u64)> = Vec::new();
     for finding in &answer.findings {
         match groups.iter_mut().find(|(first, _)| is_alike(first, finding)) {
@@ -59,11 +63,11 @@ fn describe_findings(answer: &FileAnswer) -> Vec<String> {
     }
     groups.truncate(MAX_FINDING_LINES);
     let mut lines: Vec<_> =
-        groups.iter().map(|(first, size)| labelled("finding", &describe_group(first, *size, answer))).collect();
+        groups.iter().map(|(first, size)| line("finding", describe_group(first, *size, answer))).collect();
     let omitted = answer.total_findings.saturating_sub(groups.iter().map(|(_, size)| size).sum());
     if omitted > 0 {
         let text = format!("and {} more; `dragnet findings --gone --sha256 SHA256` lists all", count(omitted));
-        lines.push(labelled("finding", &text));
+        lines.push(line("finding", text));
     }
     lines
 }
@@ -78,16 +82,16 @@ fn is_alike(first: &AnswerFinding, second: &AnswerFinding) -> bool {
         && first.suppression == second.suppression
 }
 
-fn describe_group(first: &AnswerFinding, size: u64, answer: &FileAnswer) -> String {
-    let mut parts = vec![format!("{} (ruleset {})", first.rule, first.ruleset)];
+fn describe_group(first: &AnswerFinding, size: u64, answer: &FileAnswer) -> Styled {
+    let mut text = Styled::from(one_line(&format!("{} (ruleset {})  ", first.rule, first.ruleset)));
     if let Some(level) = first.severity_level {
-        parts.push(level.to_string());
+        text.push(Styled::new(level.to_string(), Tone::of_level(level)).then("  "));
     }
-    if first.note.is_empty() {
-        parts.push(first.state.to_string());
-    } else {
-        parts.push(format!("{} ({})", first.state, first.note));
+    text.push(Styled::state(first.state));
+    if !first.note.is_empty() {
+        text.push(format!(" ({})", one_line(&first.note)));
     }
+    let mut parts = Vec::new();
     if let Some(suppression) = &first.suppression {
         parts.push(match &suppression.id {
             Some(id) => format!("suppressed by {id} ({})", suppression.reason),
@@ -106,7 +110,7 @@ fn describe_group(first: &AnswerFinding, size: u64, answer: &FileAnswer) -> Stri
     if size > 1 {
         parts.push(format!("and {} more", count(size - 1)));
     }
-    parts.join("  ")
+    text.then("  ").then(one_line(&parts.join("  ")))
 }
 
 fn describe_hunt(hunt: &AnswerHunt, answer: &FileAnswer) -> String {

@@ -58,7 +58,7 @@ pub(super) async fn run(path: &Path, ctx: &mut Context) -> Result<()> {
         ctx.out.value(&json!({ "sha256": null, "answer": answer, "places": places }))?;
     } else {
         for line in answer::describe(&answer, answer::Detail::Full) {
-            ctx.out.line(line)?;
+            ctx.out.styled(line)?;
         }
         for place in &places {
             ctx.out.line(format!("{:<12} {}", "place", lookup::describe_place(place)))?;

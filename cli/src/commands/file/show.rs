@@ -50,7 +50,7 @@ pub(super) async fn print_recorded(hash: FileHash, ctx: &mut Context) -> Result<
 
 fn print(file: &Located, details: Option<&FileDetails>, answer: &FileAnswer, out: &mut Out) -> Result<()> {
     for line in answer::describe(answer, Detail::Full) {
-        out.line(line)?;
+        out.styled(line)?;
     }
     out.line("")?;
     for (label, value) in summary(file, details) {

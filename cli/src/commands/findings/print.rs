@@ -162,8 +162,8 @@ impl Printer {
         }
         rows.iter().for_each(|row| self.summary.add(row));
         for row in rows {
-            out.line(format_finding(row, &self.summary.name(row), self.all_matches))?;
-            out.line(triage::text_line(row, decision(row)))?;
+            out.styled(format_finding(row, &self.summary.name(row), self.all_matches))?;
+            out.styled(triage::text_line(row, decision(row)))?;
             if let Some(suppression) = suppression(row) {
                 self.suppressed += 1;
                 out.line(triage::suppression_line(suppression))?;

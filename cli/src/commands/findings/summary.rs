@@ -29,7 +29,7 @@ pub(super) fn print(
         Some(limit) => format!(", stopped at --limit {}", count(limit.get())),
         None => String::new(),
     };
-    out.line(summary.table_with_times())?;
+    out.styled(summary.table_with_times())?;
     out.line(format!("\n{} by {}{note}", plural(summary.findings(), "finding"), plural(summary.rules(), "rule")))?;
     if printer.suppressed > 0 {
         out.line(format!("{} suppressed; --open hides closed and suppressed findings", count(printer.suppressed)))?;

@@ -8,7 +8,7 @@ use findings::{Finding, FindingId, Presence, Suppressed};
 use serde::Serialize;
 
 use super::Standing;
-use crate::render::{one_line, utc};
+use crate::render::{Styled, one_line, utc};
 
 /// The finding ID and triage fields that are added to each matching rule in the JSON output.
 #[derive(Serialize)]
@@ -86,15 +86,16 @@ pub(super) fn exported(decision: &Decision) -> formats::Decision<'_> {
 }
 
 /// Formats a finding's ID, followed by the finding's latest triage decision, if any.
-pub(super) fn text_line(finding: &Finding, decision: Option<&Decision>) -> String {
+pub(super) fn text_line(finding: &Finding, decision: Option<&Decision>) -> Styled {
     let id = finding.id();
-    let Some(decision) = decision else { return format!("    id {id}") };
+    let Some(decision) = decision else { return format!("    id {id}").into() };
     let note = if decision.note.is_empty() { String::new() } else { format!(": {}", one_line(&decision.note)) };
     let assignee = match decision.assignee.as_str() {
         "" => String::new(),
         name => format!(", assigned to {}", one_line(name)),
     };
-    format!("    id {id}  {}{assignee} ({}, {}){note}", decision.state, one_line(&decision.user), utc(decision.at.0))
+    let details = format!("{assignee} ({}, {}){note}", one_line(&decision.user), utc(decision.at.0));
+    Styled::from(format!("    id {id}  ")).then(Styled::state(decision.state)).then(details)
 }
 
 /// Formats the reason why a finding is suppressed.

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     render::{
-        Out, bytes, count,
+        Out, Styled, bytes, count,
         coverage::{EXIT_UNKNOWN, check_list, notify_skipped, warn},
         one_line, plural, utc,
     },
@@ -157,7 +157,7 @@ fn print_results(report: &HashReport, out: &mut Out) -> Result<()> {
     if out.is_json() {
         return report.results.iter().try_for_each(|result| out.value(&json!({ "result": result })));
     }
-    report.results.iter().flat_map(|result| describe_result(result, report)).try_for_each(|line| out.line(line))
+    report.results.iter().flat_map(|result| describe_result(result, report)).try_for_each(|line| out.styled(line))
 }
 
 fn print_summary(totals: &Totals, input: &Input, out: &mut Out) -> Result<()> {
@@ -186,18 +186,19 @@ fn print_summary(totals: &Totals, input: &Input, out: &mut Out) -> Result<()> {
 }
 
 /// Formats a hash with its verdict or its result, followed by its answer and its places.
-fn describe_result(result: &HashResult, report: &HashReport) -> Vec<String> {
+fn describe_result(result: &HashResult, report: &HashReport) -> Vec<Styled> {
     let HashResult { hash, kind, verdict, .. } = result;
     if *verdict != Verdict::Seen {
-        return vec![format!("{hash}  {}", report.describe_absence(*kind))];
+        return vec![format!("{hash}  {}", report.describe_absence(*kind)).into()];
     }
-    let outcome = result.answer.as_ref().map_or(String::new(), |answer| format!("{}; ", answer.result));
-    let mut lines = vec![format!("{hash}  {outcome}{}, first seen {}", count_places(result), first_seen(result))];
+    let outcome = result.answer.as_ref().map_or_else(Styled::default, |answer| Styled::state(answer.result).then("; "));
+    let places = format!("{}, first seen {}", count_places(result), first_seen(result));
+    let mut lines = vec![Styled::from(format!("{hash}  ")).then(outcome).then(places)];
     if let Some(answer) = &result.answer {
         let detail = if report.results.len() == 1 { Detail::Full } else { Detail::Brief };
-        lines.extend(answer::describe(answer, detail).into_iter().map(|line| format!("    {line}")));
+        lines.extend(answer::describe(answer, detail).into_iter().map(|line| Styled::from("    ").then(line)));
     }
-    lines.extend(describe_places(result).into_iter().map(|line| format!("    {line}")));
+    lines.extend(describe_places(result).into_iter().map(|line| Styled::from("    ").then(line)));
     lines
 }
 

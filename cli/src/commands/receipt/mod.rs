@@ -10,7 +10,7 @@ use types::Name;
 
 use super::{Context, alerts::view, hunt::NO_HUNTS};
 use crate::{
-    render::{receipt::text_with_setting, unreadable},
+    render::{Styled, receipt::text_with_setting, unreadable},
     report::notify,
 };
 
@@ -75,13 +75,13 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         for line in corpus.into_iter().flat_map(unreadable::lines) {
             text += &format!("\n  not read: {line}");
         }
-        text
+        Styled::with_state_in_heading(text)
     };
     for (index, receipt) in receipts.iter().enumerate() {
         match (ctx.out.is_json(), index) {
             (true, _) => ctx.out.object(receipt)?,
-            (false, 0) => ctx.out.line(text(receipt))?,
-            (false, _) => ctx.out.line(format!("\n{}", text(receipt)))?,
+            (false, 0) => ctx.out.styled(text(receipt))?,
+            (false, _) => ctx.out.styled(Styled::from("\n").then(text(receipt)))?,
         }
     }
     if name.is_none() && corpus.is_none() && !ctx.out.is_json() {
@@ -104,8 +104,12 @@ async fn only_destinations(ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() {
         return destinations.iter().try_for_each(|destination| ctx.out.value(&view::to_json(destination)));
     }
-    let receipts: Vec<_> = destinations.iter().map(|destination| view::receipt(destination, Vec::new())).collect();
-    ctx.out.line(if receipts.is_empty() { view::NO_DESTINATIONS.to_owned() } else { receipts.join("\n\n") })
+    let receipts = destinations.iter().map(destination_receipt).reduce(|text, next| text.then("\n\n").then(next));
+    ctx.out.styled(receipts.unwrap_or_else(|| view::NO_DESTINATIONS.into()))
+}
+
+fn destination_receipt(destination: &client::alerts::Destination) -> Styled {
+    Styled::with_state_in_heading(view::receipt(destination, Vec::new()))
 }
 
 /// Prints the receipts of alert destinations after the receipts of hunts.
@@ -115,7 +119,9 @@ async fn only_destinations(ctx: &mut Context) -> Result<()> {
 async fn append_destinations(ctx: &mut Context) -> Result<()> {
     ctx.out.flush()?;
     match ctx.cluster.destinations().await {
-        Ok(all) => all.iter().try_for_each(|it| ctx.out.line(format!("\n{}", view::receipt(it, Vec::new())))),
+        Ok(all) => {
+            all.iter().map(destination_receipt).try_for_each(|text| ctx.out.styled(Styled::from("\n").then(text)))
+        }
         Err(error) => {
             notify(format!("warning: {}", client::text::error_chain(&error)));
             Ok(())

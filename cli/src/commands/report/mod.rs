@@ -154,7 +154,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
         let (indicators, created) = (count(indicators.into()), utc(created_at.0));
         table.row([name.to_string(), state, verdict, indicators, created, one_line(&created_by), one_line(&title)]);
     }
-    ctx.out.line(table)
+    ctx.out.styled(table)
 }
 
 fn describe_verdict(report: &ReportSummary) -> String {

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     commands::{Context, findings::describe_gone, rules::reads},
     render::{
-        Align, Out, Table, bytes, count,
+        Align, Out, Styled, Table, bytes, count,
         coverage::{EXIT_UNKNOWN, describe_skipped},
         one_line, plural, utc,
     },
@@ -168,7 +168,7 @@ fn print_text(answer: &ReportAnswer, excerpts: &Excerpts, out: &mut Out) -> Resu
             let [name, status, values] = [host.name.as_str(), status, &host.values.join(", ")].map(one_line);
             table.row([name, status, count(host.indicators), count(host.places), seen, modified, values]);
         }
-        out.line(format!("\n{table}"))?;
+        out.styled(Styled::from("\n").then(table))?;
     }
     print_unsearched(answer, out)?;
     out.flush()?;

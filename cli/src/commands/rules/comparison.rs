@@ -8,7 +8,7 @@ use authoring::comparison::{
 use client::rules::Existing;
 
 use crate::{
-    render::{Align, Out, Table, count, one_line, plural},
+    render::{Align, Out, Styled, Table, count, one_line, plural},
     report::{CheckFailed, notify},
 };
 
@@ -34,7 +34,7 @@ pub(super) fn print(comparison: &Comparison, existing: Existing, out: &mut Out) 
         out.line(one_line(&format!("gap: named samples may be stored: {}{action}", gap.message)))?;
     }
     for warning in &comparison.warnings {
-        out.line(one_line(&format!("warning: {warning}")))?;
+        out.styled(Styled::message(one_line(&format!("warning: {warning}"))))?;
     }
     for note in &comparison.notes {
         out.line(one_line(&format!("note: {note}")))?;

@@ -19,7 +19,7 @@ use super::input::{RuleFiles, RuleInput};
 use crate::{
     commands::feeds::local::{self, UsedRevision},
     dirs::rule_cache,
-    render::{eprint_colored, eprint_json, plural, shell_quote, stderr_is_terminal},
+    render::{eprint_colored, eprint_json, plural, shell_quote, stderr_has_color},
     report::{AlreadyReported, UsageError, notify},
     signals,
 };
@@ -292,7 +292,7 @@ fn print_problems(problems: &[Problem], json: bool) -> Result<()> {
     }
     // Escape the texts first, because rendering adds color codes.
     let problems: Vec<_> = problems.iter().map(|problem| problem.clone().map_texts(replace_control)).collect();
-    eprint_colored(&rules::render(&problems, stderr_is_terminal()))
+    eprint_colored(&rules::render(&problems, stderr_has_color()))
 }
 
 /// Replaces each control or deceptive character, except tab, with U+FFFD. The number of characters does not change, so

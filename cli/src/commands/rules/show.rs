@@ -91,7 +91,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
             format_corpora(row.corpora),
         ]);
     }
-    ctx.out.line(table)
+    ctx.out.styled(table)
 }
 
 /// Returns a ruleset without its skipped rules, which the leader would have to read from storage.

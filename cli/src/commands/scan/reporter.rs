@@ -115,7 +115,7 @@ impl<'a> Reporter<'a> {
             self.by_rule.add(row);
             let block = shown::format_finding(row, &self.by_rule.name(row), self.all_matches);
             self.clear_bar();
-            self.out.line(block)?;
+            self.out.styled(block)?;
         }
         if self.bar.is_some() { self.out.flush() } else { Ok(()) }
     }
@@ -255,7 +255,7 @@ impl<'a> Reporter<'a> {
         }
         let so_far = if interrupted { ", before it was interrupted" } else { "" };
         if findings > 0 {
-            self.out.line(self.by_rule.table())?;
+            self.out.styled(self.by_rule.table())?;
             let rules = plural(self.by_rule.rules(), "rule");
             self.out.line(format!("\n{} by {rules}{so_far}", plural(findings, "finding")))?;
         } else {

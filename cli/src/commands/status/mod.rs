@@ -188,7 +188,7 @@ pub(super) async fn run(lists_jobs: bool, ctx: &mut Context) -> Result<()> {
         show(&summary, &certificates, &destinations, &background, &jobs, &rows, &mut ctx.out)?;
         if lists_jobs {
             ctx.out.line("")?;
-            ctx.out.line(jobs::table(&jobs, summary.time_ms))?;
+            ctx.out.styled(jobs::table(&jobs, summary.time_ms))?;
         }
     }
     match (summary.leader_id, summary.leader_answers) {

@@ -35,7 +35,7 @@ pub(super) async fn run(id: FindingId, with_versions: bool, ctx: &mut Context) -
             TimelineEntry::Version(link) => table.row(version_cells(link)),
         }
     }
-    ctx.out.line(table)
+    ctx.out.styled(table)
 }
 
 /// Returns whether a few requests show that each ID names the latest version of its item.

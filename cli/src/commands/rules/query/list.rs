@@ -39,5 +39,5 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
             if state == QueryState::Running { "7 days after it ends".to_owned() } else { utc(expires_at_ms) },
         ]);
     }
-    ctx.out.line(table)
+    ctx.out.styled(table)
 }

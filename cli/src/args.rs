@@ -24,6 +24,15 @@ Dragnet hunts for malware with YARA rules in large, growing sets of files. Add t
 (rulesets) once. Every existing and future file is scanned with every ruleset, and a receipt accounts for each of \
 them.";
 
+/// The end of `-h`.
+const FIRST_COMMANDS: &str = "\
+Getting started:
+  dragnet scan ~/Downloads     scan once
+  dragnet up --demo            run a guided tour
+
+`dragnet --help` lists all commands, and `dragnet COMMAND --help` has examples.";
+
+/// The end of `--help`.
 const GETTING_STARTED: &str = "\
 Getting started:
   dragnet scan ~/Downloads               scan once
@@ -49,7 +58,8 @@ incomplete, 130 interrupted.";
 #[derive(Debug, Parser)]
 #[command(name = "dragnet", version = telemetry::build_info())]
 #[command(about = "Hunts with YARA rules in large, growing sets of files")]
-#[command(long_about = LONG_ABOUT, after_help = GETTING_STARTED, max_term_width = 110)]
+#[command(long_about = LONG_ABOUT, max_term_width = 110)]
+#[command(after_help = FIRST_COMMANDS, after_long_help = GETTING_STARTED)]
 pub struct Args {
     #[command(flatten)]
     pub global: Global,

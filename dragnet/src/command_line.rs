@@ -60,6 +60,15 @@ mod tests {
     }
 
     #[test]
+    fn short_help_has_only_the_everyday_commands() {
+        let help = command_line().term_width(100).render_help().to_string();
+        for (name, is_listed) in [("up", true), ("web login", true), ("findings", true), ("cluster", false)] {
+            assert_eq!(help.contains(&format!("\n  {name}  ")), is_listed, "{name}:\n{help}");
+        }
+        assert!(help.lines().count() <= 52 && help.contains("`dragnet --help` lists all"), "{help}");
+    }
+
+    #[test]
     fn no_command_is_described_by_a_flattened_struct() {
         let mut commands = BUNDLE.all_command_lines();
         while let Some(command) = commands.pop() {

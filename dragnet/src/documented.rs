@@ -50,7 +50,8 @@ fn documented_commands_parse() {
 #[test]
 fn help_examples_parse() {
     fn examples(command: &clap::Command, into: &mut Vec<Vec<String>>) {
-        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let texts = command.get_after_help().into_iter().chain(command.get_after_long_help());
+        let help = texts.map(ToString::to_string).collect::<Vec<_>>().join("\n");
         let help: String = help.split("\\\n").map(str::trim_start).collect();
         // Three or more spaces separate an example from its description.
         let lines = help.lines().filter_map(|line| line.strip_prefix("  ")).filter_map(|line| line.split("   ").next());

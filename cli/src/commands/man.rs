@@ -54,7 +54,7 @@ fn write_pages(command: &clap::Command, dir: &Path, pages: &mut u64) -> io::Resu
     if command.has_subcommands() {
         page.render_subcommands_section(&mut file)?;
     }
-    if let Some(notes) = command.get_after_help() {
+    if let Some(notes) = command.get_after_long_help().or(command.get_after_help()) {
         notes_to_roff(&notes.to_string()).to_writer(&mut file)?;
     }
     *pages += 1;

@@ -162,7 +162,8 @@ impl<'s> User<'s> {
         let (mut pending, mut missing) = (vec![String::new()], Vec::new());
         while let Some(name) = pending.pop() {
             let mut help = Command::new(self.ctx.installation().program("dragnet"));
-            help.args(name.split_whitespace()).arg("-h");
+            // At the top level, `-h` lists only the everyday commands.
+            help.args(name.split_whitespace()).arg(if name.is_empty() { "--help" } else { "-h" });
             let help = testcluster::run(help, None)?;
             // The main help has several groups of commands.
             let (start, end) = if name.is_empty() { ("Usage:", "Options:") } else { ("Commands:", "") };

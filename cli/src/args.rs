@@ -154,10 +154,13 @@ pub enum Command {
     Receipt(receipt::Args),
     /// Query the cluster's current state with SQL
     Sql(sql::Args),
-    /// Show what needs attention, and the cluster's members, leader, Raft log and backlog
+    /// Show the cluster's health, what needs attention, hunts and workers
     #[command(after_help = "\
 Queries every member, so it works while some are down. For members that cannot be reached from here, and under \
 `kubectl dragnet`, it shows what the leader knows.
+
+The members are listed only if one of them is down, not ready, not a voter, lagging, or runs another version. --json \
+always has them, with their Raft terms and log indexes.
 
 Examples:
   dragnet status

@@ -213,7 +213,7 @@ fn retry_text(eta: &HuntEta) -> Option<String> {
 
 /// Returns the state to display for a hunt. A failed corpus listing takes precedence over "running" and "caught up",
 /// because the hunt may be missing files.
-fn state(hunt: &v1::Hunt) -> String {
+pub(super) fn state(hunt: &v1::Hunt) -> String {
     match (hunt.state(), hunt.listing_error.is_empty()) {
         (v1::HuntState::Running | v1::HuntState::CaughtUp, false) => "listing failed".to_owned(),
         _ if hunt.awaits_approval() => "held".to_owned(),

@@ -189,6 +189,7 @@ fn cluster_tolerates_and_reports_one_unresponsive_member() {
     let suspended = Suspended::new(pid);
     let text = cluster.ok(&["status"]);
     drop(suspended);
-    assert!(text.contains("2 of 3 voters reachable"), "{text}");
+    assert!(text.contains("health   degraded: a voter is down") && text.contains("2 of 3 voters reachable"), "{text}");
+    assert!(text.contains(&format!("{address}  down")), "{text}");
     assert!(text.contains(&format!("{address} is unreachable")), "{text}");
 }

@@ -4,7 +4,7 @@ use client::alerts::{DeliveryState, DeliveryStatus, Destination, DestinationRece
 use serde_json::{Value, json};
 use types::{AlertFilter, Timestamp};
 
-use crate::render::{count, one_line, plural, receipt::sum_of, shell_quote, utc};
+use crate::render::{Styled, count, one_line, plural, receipt::sum_of, shell_quote, utc};
 
 pub(crate) const NO_DESTINATIONS: &str = "no destinations; add one with `dragnet alerts add NAME --url URL`";
 
@@ -62,7 +62,7 @@ pub(crate) fn filter_problem(destination: &Destination) -> Option<String> {
 }
 
 /// Summarizes a destination in one line.
-pub(crate) fn status_line(destination: &Destination) -> String {
+pub(crate) fn status_line(destination: &Destination) -> Styled {
     let Destination { name, receipt, status, .. } = destination;
     let counts = [(receipt.pending, "pending"), (receipt.failed, "failed")].into_iter().filter(|(it, _)| *it > 0);
     let counts: String = counts.map(|(number, label)| format!(", {} {label}", count(number))).collect();
@@ -70,7 +70,7 @@ pub(crate) fn status_line(destination: &Destination) -> String {
         || status.gone_at.is_some()
         || status.warning.is_some();
     let hint = if needs_attention { format!(": dragnet alerts show {name}") } else { String::new() };
-    format!("{name} is {}{counts}{hint}", state_text(status))
+    Styled::from(format!("{name} is ")).then(Styled::state(state_text(status))).then(counts).then(hint)
 }
 
 /// Formats the delivery state. Distinguishes a pause that the receiver caused from one that a user requested.

@@ -23,10 +23,10 @@ pub(super) async fn read(cluster: &Cluster, jobs: &[BackgroundJob]) -> Attention
     }
 }
 
-/// Returns the tenant's hunts, or none if the request fails. [`read`] makes the same request and reports its failure.
-pub(super) async fn hunts(cluster: &Cluster) -> Vec<v1::Hunt> {
+/// Returns the tenant's hunts, or `None` if the request fails. [`read`] makes the same request and reports its failure.
+pub(super) async fn hunts(cluster: &Cluster) -> Option<Vec<v1::Hunt>> {
     let listed = tokio::time::timeout(TENANT_TIMEOUT, cluster.hunts(false)).await;
-    listed.ok().and_then(Result::ok).unwrap_or_default()
+    listed.ok().and_then(Result::ok)
 }
 
 /// Formats the section, with a blank line at its end. It is empty if all is well.

@@ -1,4 +1,4 @@
-//! `dragnet status`: shows the members, the leader and the backlog, even while some members are unreachable.
+//! `dragnet status`: shows problems, hunts, workers and members, even while some members are unreachable.
 
 mod attention;
 mod background;
@@ -6,7 +6,9 @@ mod certificates;
 mod clocks;
 mod disks;
 mod jobs;
+mod members;
 mod survey;
+mod text;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Result, bail};
-use client::{RuleFailures, alerts::Destination, jobs::BackgroundJob, site::check_missing_cells};
+use client::{RuleFailures, alerts::Destination, site::check_missing_cells};
 use protocol::v1;
 use serde::Serialize;
 use types::Digest;
@@ -23,7 +25,7 @@ use super::{Context, alerts};
 use crate::{
     args::DEFAULT_CLUSTER,
     kubectl::plugin,
-    render::{Align, Out, Table, awaited_datasets, count, elapsed, one_line, plural},
+    render::{awaited_datasets, elapsed},
     report::notify,
 };
 use survey::{Responses, Survey, is_leader};
@@ -163,14 +165,14 @@ pub(super) async fn run(lists_jobs: bool, ctx: &mut Context) -> Result<()> {
         );
         (destinations, Some(certificates.add_to(attention)), hunts, background)
     } else {
-        (Vec::new(), None, Vec::new(), Vec::new())
+        (Vec::new(), None, None, Vec::new())
     };
     if ctx.out.is_json() {
         let mut cluster = serde_json::json!({ "cluster": &summary, "attention": attention, "jobs": jobs });
         if !destinations.is_empty() {
             cluster["destinations"] = destinations.iter().map(alerts::view::to_json).collect();
         }
-        let awaited = awaited_datasets::by_corpus(&hunts);
+        let awaited = awaited_datasets::by_corpus(hunts.as_deref().unwrap_or_default());
         if !awaited.is_empty() {
             cluster["awaited_datasets"] = serde_json::json!(awaited);
         }
@@ -184,8 +186,17 @@ pub(super) async fn run(lists_jobs: bool, ctx: &mut Context) -> Result<()> {
         ctx.out.value(&cluster)?;
         rows.iter().try_for_each(|row| ctx.out.value(&serde_json::json!({ "member": row })))?;
     } else {
-        attention.iter().flat_map(|it| attention::lines(it, &hunts)).try_for_each(|line| ctx.out.line(line))?;
-        show(&summary, &certificates, &destinations, &background, &jobs, &rows, &mut ctx.out)?;
+        let status = text::Status {
+            summary: &summary,
+            rows: &rows,
+            certificates: &certificates,
+            attention: attention.as_ref(),
+            hunts: hunts.as_deref(),
+            destinations: &destinations,
+            background: &background,
+            jobs: &jobs,
+        };
+        status.lines().into_iter().try_for_each(|line| ctx.out.styled(line))?;
         if lists_jobs {
             ctx.out.line("")?;
             ctx.out.styled(jobs::table(&jobs, summary.time_ms))?;
@@ -353,175 +364,9 @@ fn summary<'a>(reference: &'a v1::StatusResponse, rows: &[Row]) -> Summary<'a> {
     }
 }
 
-fn show_site(summary: &Summary<'_>, out: &mut Out) -> Result<()> {
-    out.line("site     reached through a router; `dragnet tenant list` shows its cells")?;
-    let missing =
-        |cell: &String| out.line(format!("cell     {} did not respond, so its data is omitted", one_line(cell)));
-    summary.missing_cells.iter().try_for_each(missing)
-}
-
-fn show_cluster(summary: &Summary<'_>, out: &mut Out) -> Result<()> {
-    let leader = match (summary.leader_id, summary.leader_answers) {
-        (Some(id), true) => format!("node {id} at {}, term {}", summary.leader_address, summary.term),
-        (Some(id), false) => {
-            format!("unreachable (followers still report node {id}); an election takes a few seconds")
-        }
-        (None, _) => "none; an election is in progress or the quorum is lost".to_owned(),
-    };
-    let Summary { voters, reachable_voters, .. } = summary;
-    out.line(format!("cluster  {}, {reachable_voters} of {voters} voters reachable", summary.cluster_id))?;
-    if !summary.cell.is_empty() {
-        out.line(format!("cell     {}", one_line(summary.cell)))?;
-    }
-    out.line(format!("leader   {leader}"))?;
-    out.line(format!("storage  {}", summary.storage_url))
-}
-
-fn show(
-    summary: &Summary<'_>,
-    certificates: &certificates::Certificates,
-    destinations: &[Destination],
-    background: &[background::Work],
-    jobs: &[BackgroundJob],
-    rows: &[Row],
-    out: &mut Out,
-) -> Result<()> {
-    if summary.router {
-        show_site(summary, out)?;
-    } else {
-        show_cluster(summary, out)?;
-    }
-    match (summary.storage_trouble, summary.worker_storage_trouble) {
-        (Some(error), _) => out.line(format!("storage  unavailable, so jobs wait: {}", one_line(error)))?,
-        (None, Some(error)) => out.line(format!("storage  was unavailable to a worker: {}", one_line(error)))?,
-        (None, None) => {}
-    }
-    if summary.storage_keeps_old_versions {
-        out.line("storage  keeps old versions, also of each heartbeat; make sure that a lifecycle rule expires them")?;
-    }
-    if summary.damaged_objects > 0 {
-        out.line(format!("storage  {}: dragnet cluster storage", plural(summary.damaged_objects, "damaged object")))?;
-    }
-    disks::lines(&summary.low_disks, summary.leader_answers).iter().try_for_each(|line| out.line(line))?;
-    for warning in clocks::warnings(summary, rows) {
-        out.line(format!("clock    {warning}"))?;
-    }
-    certificates.lines(summary.leader_answers).iter().try_for_each(|line| out.line(line))?;
-    match summary.access {
-        "open" => {
-            out.line("access   open: clients are not authenticated and have full access; see --access or spec.access")?
-        }
-        "both" => {
-            out.line("access   both: clients without a certificate have full access; use strict to require one")?
-        }
-        _closed => {}
-    }
-    out.line(format!(
-        "backlog  {} pending, {} in progress, {} in progress",
-        plural(summary.owed_segments, "segment"),
-        count(summary.leased_segments),
-        plural(summary.listings, "listing")
-    ))?;
-    background.iter().try_for_each(|work| out.line(work.line()))?;
-    jobs::lines(jobs, summary.leader_id, summary.time_ms).iter().try_for_each(|line| out.line(one_line(line)))?;
-    if let Some(failures) = &summary.without_some_rules {
-        out.line(format!("rules    {}: dragnet receipt --exceptions", failures.text()))?;
-    }
-    for destination in destinations {
-        out.line(format!("alerts   {}", alerts::view::status_line(destination)))?;
-    }
-    match summary.sessions.as_slice() {
-        [] => out.line(format!("workers  none: {}", without_workers(summary)))?,
-        sessions => {
-            for session in sessions {
-                out.line(format!(
-                    "worker   {}, {}{}",
-                    one_line(session.worker),
-                    plural(session.leases.into(), "job"),
-                    age(session, summary.time_ms)
-                ))?;
-            }
-        }
-    }
-    if summary.router { Ok(()) } else { show_members(rows, out) }
-}
-
-/// Describes what happens while no worker is connected.
-fn without_workers(summary: &Summary<'_>) -> &'static str {
-    match (summary.autoscaled, summary.worker_demand > 0 || summary.owed_segments > 0) {
-        (false, _) => "nothing is scanned until one connects",
-        (true, false) => "the pool is scaled to zero and starts on demand",
-        (true, true) => "waiting for the autoscaler to start one",
-    }
-}
-
-fn show_members(rows: &[Row], out: &mut Out) -> Result<()> {
-    out.line("")?;
-    let (left, right) = (Align::Left, Align::Right);
-    let mut table = Table::new(&[
-        ("node", right),
-        ("address", left),
-        ("role", left),
-        ("term", right),
-        ("last", right),
-        ("committed", right),
-        ("applied", right),
-        ("snapshot", right),
-        ("lag", right),
-        ("version", left),
-    ]);
-    let number = |number: Option<u64>| number.map_or("-".to_owned(), count);
-    for row in rows {
-        table.row([
-            row.node_id.map_or("-".to_owned(), |id| id.to_string()),
-            row.address.clone(),
-            if row.ready == Some(false) { format!("{}, not ready", row.role) } else { row.role.to_owned() },
-            number(row.term),
-            number(row.last_log_index),
-            number(row.committed_index),
-            number(row.applied_index),
-            number(row.snapshot_index),
-            number(row.lag),
-            row.version.clone().unwrap_or_else(|| "-".to_owned()),
-        ]);
-    }
-    out.line(table)?;
-    if rows.iter().any(|row| row.reported_by_leader) {
-        out.line("rows without a version were reported by the leader, not by the member itself")?;
-    }
-    for row in rows {
-        if let Some(error) = &row.error {
-            out.line(format!("{} is unreachable: {}", row.address, one_line(error)))?;
-        }
-    }
-    if diverged(rows) {
-        out.line(
-            "WARNING: members have different state at the same log index; please report this bug with their logs",
-        )?;
-    }
-    Ok(())
-}
-
-/// Returns whether two members have different state digests at the same log index, which would be a serious bug.
-fn diverged(rows: &[Row]) -> bool {
-    let mut by_index: BTreeMap<u64, BTreeSet<&str>> = BTreeMap::new();
-    for row in rows {
-        for (index, digest) in row.applied_index.iter().zip(&row.state_digest).chain(&row.recent_digests) {
-            by_index.entry(*index).or_default().insert(digest);
-        }
-    }
-    by_index.values().any(|digests| digests.len() > 1)
-}
-
-fn age(session: &Session<'_>, cluster_time_ms: Option<u64>) -> String {
-    let now = cluster_time_ms.map_or_else(service::clock::unix_time, Duration::from_millis);
-    let opened = Duration::from_millis(session.opened_at_ms);
-    now.checked_sub(opened).map_or(String::new(), |age| format!(", connected for {}", elapsed(age)))
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{members::diverged, text::without_workers, *};
 
     fn status(node_id: u64, leader_id: u64, applied_index: u64) -> v1::StatusResponse {
         let member =

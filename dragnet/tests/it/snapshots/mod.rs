@@ -139,8 +139,7 @@ fn quickstart() {
         (r#""engine_version":"[^"]+""#, r#""engine_version":"[VERSION]""#),
         (r"cluster  [0-9a-f]+,", "cluster  [ID],"),
         (r"\d+ in the background", "[COUNT] in the background"),
-        // The member's term, log indexes, lag and version.
-        (r"(  leader)( +\d+){6}  \S+", "$1  [LOG POSITIONS]  [VERSION]"),
+        (r"(?m)^(leader .*, version) .*", "$1 [VERSION]"),
     ];
     transcript.assert_matches("quickstart", &redactions);
 }

@@ -10,7 +10,8 @@ use telemetry::command_line;
 
 use crate::{
     args::{Args, Command, Global},
-    commands, first_steps,
+    commands::{self, completions::names},
+    first_steps,
     kubectl::plugin,
     render::Out,
     report, signals, yara,
@@ -48,8 +49,9 @@ pub fn run(bundle: &Bundle) -> ExitCode {
         Some(Err(error)) => return report::print_error(&error),
         None => (std::env::args_os().collect(), None, None),
     };
+    let is_completing = argv.get(1).is_some_and(|first| first == names::COMMAND);
     // Without a command, print first steps instead of a usage error.
-    let parsed = (argv.len() > 1).then(|| command_line::try_get_matches(bundle.command_line, &argv));
+    let parsed = (argv.len() > 1 && !is_completing).then(|| command_line::try_get_matches(bundle.command_line, &argv));
     let matches = match parsed.transpose() {
         Ok(matches) => matches,
         Err(message) => return ExitCode::from(command_line::print(&message)),
@@ -63,6 +65,12 @@ pub fn run(bundle: &Bundle) -> ExitCode {
             return report::print_error(&anyhow::Error::new(error).context("failed to start the async runtime"));
         }
     };
+    if is_completing {
+        let code = runtime.block_on(names::run((bundle.command_line)(), &argv[2..]));
+        // Dropping the runtime would wait for a stalled DNS query, and so would the user's shell.
+        runtime.shutdown_background();
+        return code;
+    }
     let Some(matches) = matches else {
         report::notify(runtime.block_on(first_steps::text()).trim_end());
         return ExitCode::from(EXIT_NO_COMMAND);

@@ -45,6 +45,7 @@ use anyhow::{Context as _, Result};
 use auth::credentials::Credentials;
 use client::Cluster;
 use protocol::dialer::{Dialer, Tunnel};
+use types::Tenant;
 
 use crate::{
     args::{Args, Command, Global},
@@ -59,6 +60,18 @@ use crate::{
 pub struct Context {
     pub cluster: Cluster,
     pub out: Out,
+}
+
+/// Creates a client, which connects on its first request. The tenant defaults to that of the certificate.
+fn connect(
+    addresses: Vec<String>,
+    tenant: Option<Tenant>,
+    credentials: Option<Credentials>,
+    tunnel: Option<Arc<dyn Tunnel>>,
+) -> Cluster {
+    let tenant = tenant.or_else(|| credentials.as_ref()?.certificate().identity.tenant).unwrap_or_default();
+    let dialer = credentials.map_or_else(Dialer::default, Dialer::mtls).with_tunnel(tunnel);
+    Cluster::new(addresses, tenant).with_dialer(dialer)
 }
 
 /// Runs the parsed command.
@@ -80,12 +93,8 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         None if command.needs_cluster() && tunnel.is_none() => credentials_if_required(&cluster).await?,
         None => None,
     };
-    let tenant = tenant.or_else(|| credentials.as_ref()?.certificate().identity.tenant).unwrap_or_default();
-    let dialer = credentials.map_or_else(Dialer::default, Dialer::mtls).with_tunnel(tunnel);
-    let cluster = Cluster::new(cluster, tenant)
-        .with_dialer(dialer)
-        .with_bucket_access(read_bucket)
-        .with_notice_handler(print_notice);
+    let cluster =
+        connect(cluster, tenant, credentials, tunnel).with_bucket_access(read_bucket).with_notice_handler(print_notice);
     let mut ctx = Context { cluster, out: Out::new(json) };
     // Boxed: the futures of some commands are large, and only one of them runs.
     let result = match command {
@@ -124,7 +133,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Dataset(command) => Box::pin(dataset::run(command, &mut ctx)).await,
         Command::Identity(_) | Command::Login(_) | Command::Ui(_) => unreachable!("handled above, without a cluster"),
         Command::Lint(args) => lint::run(&args, &mut ctx),
-        Command::Completions(args) => completions::run(&args, (bundle.command_line)(), &mut ctx.out),
+        Command::Completions(args) => completions::run(&args, bundle, &mut ctx.out),
         Command::Man(args) => man::run(&args, bundle.all_command_lines(), &mut ctx.out),
     };
     // Flush even after a failure, because partial output is still useful.

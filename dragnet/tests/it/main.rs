@@ -86,6 +86,7 @@ mod scan_start;
 mod scan_time;
 mod search;
 mod shadow;
+mod shell;
 mod similar;
 mod snapshots;
 mod sql;

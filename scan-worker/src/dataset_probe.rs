@@ -7,7 +7,7 @@
 //! The probe uses separate connections and circuit breakers, so that its failures cannot open the breakers used by
 //! scans.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use enrichment::{
     AnsweredBy, Datasets, KeyLoss, Limits, Options, Reason, Served, Source,
@@ -56,7 +56,7 @@ impl DatasetProbe {
         Ok((Self { datasets, scan_datasets, started_at: Instant::now(), max_wait, report }, receiver))
     }
 
-    pub(crate) async fn run(self) -> Infallible {
+    pub(crate) async fn run(self) -> ! {
         let probes: Vec<_> = self.datasets.names().map(|name| self.probe(name)).collect();
         join_all(probes).await;
         std::future::pending().await // the worker has no datasets

@@ -2,7 +2,6 @@
 //! it.
 
 use std::{
-    convert::Infallible,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -122,8 +121,8 @@ impl Reloader {
         (Self { path, current, candidate: None, is_failing: false }, receiver)
     }
 
-    pub(crate) async fn run(mut self) -> Infallible {
-        let Some(path) = self.path.clone() else { return std::future::pending().await };
+    pub(crate) async fn run(mut self) -> ! {
+        let Some(path) = self.path.clone() else { std::future::pending().await };
         loop {
             sleep(RELOAD_INTERVAL).await;
             let path = path.clone();

@@ -1,6 +1,6 @@
 //! Reloads the worker's storage profiles and their credentials.
 
-use std::{convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use store::profiles::{Error, Profiles};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
@@ -31,7 +31,7 @@ impl Reloader {
         (Self { path, current, last_read: Ok(profiles), is_applied: true }, receiver)
     }
 
-    pub(crate) async fn run(mut self) -> Infallible {
+    pub(crate) async fn run(mut self) -> ! {
         while let Some(path) = self.path.clone() {
             sleep(RELOAD_INTERVAL).await;
             // The task fails only if the runtime is shutting down.

@@ -15,7 +15,7 @@ mod preview;
 mod read;
 mod work;
 
-use std::{convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use corpus::FileEntry;
 use enrichment::Datasets;
@@ -113,7 +113,7 @@ pub(crate) struct Server {
 type CachedRunner = Option<(String, Arc<Runner>)>;
 
 impl Server {
-    pub(crate) async fn run(self) -> Infallible {
+    pub(crate) async fn run(self) -> ! {
         let mut cached = None;
         loop {
             let delay = match self.connect().await {

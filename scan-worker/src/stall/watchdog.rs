@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     sync::{Arc, Mutex, MutexGuard, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -151,7 +150,7 @@ impl Watchdog {
         MAX_INTERVAL.min(self.0.timeout / 40)
     }
 
-    pub(crate) async fn run(&self) -> Infallible {
+    pub(crate) async fn run(&self) -> ! {
         let mut checks = interval(self.interval());
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

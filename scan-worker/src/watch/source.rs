@@ -1,6 +1,6 @@
 //! Opens the event source of a watch.
 
-use std::{convert::Infallible, env, path::PathBuf, sync::Arc, time::Duration};
+use std::{env, path::PathBuf, sync::Arc, time::Duration};
 
 use discovery::{
     Sink as _,
@@ -37,17 +37,17 @@ pub(crate) struct Limits {
 }
 
 /// Runs a watch until the future is dropped. If the watch's settings are unusable, reports the error and stays idle.
-pub(super) async fn run(watch: v1::Watch, limits: Limits, mounts: Mounts, sink: &SessionSink) -> Infallible {
+pub(super) async fn run(watch: v1::Watch, limits: Limits, mounts: Mounts, sink: &SessionSink) -> ! {
     let Err(reason) = try_run(watch, limits, mounts, sink).await;
     sink.set_problem(Some(reason));
     std::future::pending().await
 }
 
-async fn try_run(watch: v1::Watch, limits: Limits, mounts: Mounts, sink: &SessionSink) -> Result<Infallible, String> {
+async fn try_run(watch: v1::Watch, limits: Limits, mounts: Mounts, sink: &SessionSink) -> Result<!, String> {
     let source = watch.source.unwrap_or_default();
     let corpus = Corpus::from_wire(watch.corpus.unwrap_or_default()).map_err(|error| chain(&error))?;
     match source.kind() {
-        v1::EventSourceKind::Sqs => Ok(Box::pin(watch_queue(&source.queue_url, &corpus, limits.profiles, sink)).await),
+        v1::EventSourceKind::Sqs => Box::pin(watch_queue(&source.queue_url, &corpus, limits.profiles, sink)).await,
         v1::EventSourceKind::Inotify => {
             let checking = check_mounts(corpus.clone(), limits.clone(), mounts, sink);
             tokio::select! {
@@ -62,7 +62,7 @@ async fn try_run(watch: v1::Watch, limits: Limits, mounts: Mounts, sink: &Sessio
 }
 
 /// Watches a directory, as soon as the limits on stuck threads allow it.
-async fn watch_directory(corpus: Corpus, limits: Limits, sink: &SessionSink) -> Infallible {
+async fn watch_directory(corpus: Corpus, limits: Limits, sink: &SessionSink) -> ! {
     let interval = limits.watchdog.interval();
     // The call lives as long as the callback, which the watching thread holds. If that thread outlives the watch, the
     // heartbeat stops and the thread counts as stuck.
@@ -90,7 +90,7 @@ async fn watch_directory(corpus: Corpus, limits: Limits, sink: &SessionSink) -> 
 
 /// Watches an SQS queue with the identity that reads the corpus. Starts again whenever the corpus's storage profile
 /// changes.
-async fn watch_queue(url: &str, corpus: &Corpus, mut profiles: CurrentProfiles, sink: &SessionSink) -> Infallible {
+async fn watch_queue(url: &str, corpus: &Corpus, mut profiles: CurrentProfiles, sink: &SessionSink) -> ! {
     let select = |profiles: &Profiles| match local_path(&corpus.url) {
         Some(_) => Ok(None),
         None => profiles.select(&corpus.key.tenant, &corpus.url).map(Option::<&Profile>::cloned),
@@ -99,7 +99,7 @@ async fn watch_queue(url: &str, corpus: &Corpus, mut profiles: CurrentProfiles, 
         let profile = select(&profiles.borrow());
         let polling = async {
             match open_queue(url, &profile) {
-                Ok(queue) => return sqs::watch(&queue, sink).await,
+                Ok(queue) => sqs::watch(&queue, sink).await,
                 Err(reason) => sink.set_problem(Some(reason)),
             }
             std::future::pending().await
@@ -123,7 +123,7 @@ fn open_queue(url: &str, profile: &Result<Option<Profile>, Denied>) -> Result<Qu
 
 /// Reports a problem while this worker lacks one of the corpus's volumes or gets no answer from it, so that the
 /// leader can move the watch. Watching the empty mount point succeeds, but finds nothing.
-async fn check_mounts(corpus: Corpus, limits: Limits, mounts: Mounts, sink: &SessionSink) -> Infallible {
+async fn check_mounts(corpus: Corpus, limits: Limits, mounts: Mounts, sink: &SessionSink) -> ! {
     let buckets = Arc::new(Buckets::new(limits.buckets_only, limits.profiles.clone()));
     loop {
         let recorded = mounts.borrow().clone();

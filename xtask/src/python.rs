@@ -13,20 +13,26 @@ const VALIDATORS: &str = "crates/formats/tests/validators";
 const MOTO: &str = "dragnet/tests/moto";
 const E2E: &str = "e2e";
 const FAMILIES: &str = "bench/families";
+const TABLES: &str = "bench/tables";
 const GUIDES: &str = "dragnet/tests/guides";
 const SITE: &str = "tools/site";
 
 /// The directories with Python code.
-const SOURCES: [&str; 8] = [SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES, GUIDES, SITE];
+const SOURCES: [&str; 9] = [SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES, TABLES, GUIDES, SITE];
 
-/// Runs ruff on all Python code, and mypy on the Spark module, the download script and the test runners.
+/// Runs ruff on all Python code, and mypy on the Spark module, the benchmarks' scripts and the test runners.
+///
+/// Also runs the unit tests of the script that writes the benchmark tables, because they need no build.
 pub(crate) fn check() -> Result<()> {
     ruff(&["format", "--check"])?;
     ruff(&["check"])?;
     let mypy_cache = path(&cache()?.join("tools/python/mypy-cache"))?;
     let sources =
         [format!("{SPARK}/dragnet_spark.py"), format!("{SCHEMATHESIS}/run.py"), format!("{FAMILIES}/fetch.py")];
-    tool("mypy", &["--strict", "--cache-dir", &mypy_cache, &sources[0], &sources[1], &sources[2], GUIDES])?.run()
+    let options = ["--strict", "--cache-dir", &mypy_cache];
+    let files = sources.each_ref().map(String::as_str);
+    tool("mypy", &[options.as_slice(), files.as_slice(), [TABLES, GUIDES].as_slice()].concat())?.run()?;
+    tool("pytest", &["--quiet", "-p", "no:cacheprovider", TABLES])?.with_env("PYTHONDONTWRITEBYTECODE", "1").run()
 }
 
 /// Applies ruff's fixes and formatting.

@@ -60,7 +60,7 @@ impl BatchReceiver {
             self.next_drop_check = now + DROPS_INTERVAL;
             return self.receive_one(socket, each);
         }
-        let mut slots = self.buffer.chunks_exact_mut(SLOT_BYTES);
+        let mut slots = self.buffer.as_chunks_mut::<SLOT_BYTES>().0.iter_mut();
         let mut slices: [[IoSliceMut<'_>; 1]; BATCH] =
             std::array::from_fn(|_| [IoSliceMut::new(slots.next().expect("the buffer has BATCH slots"))]);
         let flags = MsgFlags::MSG_DONTWAIT;

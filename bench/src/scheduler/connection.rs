@@ -204,7 +204,7 @@ impl Connection {
     }
 
     fn settings(&mut self, body: &[u8]) {
-        for setting in body.chunks_exact(6) {
+        for setting in body.as_chunks::<6>().0 {
             if setting[..2] == INITIAL_WINDOW_SIZE.to_be_bytes() {
                 let window = i64::from(number(&setting[2..]));
                 self.windows[1] += window - self.initial_stream_window;

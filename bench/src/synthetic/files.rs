@@ -6,7 +6,7 @@
 use corpus::{Contents, Identity, MemberIdentity};
 use md5::{Digest as _, Md5};
 use sha1::Sha1;
-use sha2::{Digest as _, Sha256};
+use sha2::Sha256;
 use types::{ContentHashes, Digest, Timestamp};
 
 /// Size of a plain file or a member. A multiple of [`TAR_BLOCK_BYTES`], so that members need no padding.

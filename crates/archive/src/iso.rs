@@ -45,7 +45,7 @@ struct Record<'a> {
 
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let (mut trees, mut boot_catalog) = (Vec::new(), None);
-    for descriptor in bytes[ISO_FIRST_DESCRIPTOR..].chunks_exact(SECTOR_BYTES).take(MAX_DESCRIPTORS) {
+    for descriptor in bytes[ISO_FIRST_DESCRIPTOR..].as_chunks::<SECTOR_BYTES>().0.iter().take(MAX_DESCRIPTORS) {
         match &descriptor[..6] {
             b"\x01CD001" | b"\x02CD001" => trees.push(Tree::parse(bytes, descriptor).ok_or_else(invalid_directory)?),
             b"\0CD001" if descriptor[7..].starts_with(b"EL TORITO") => boot_catalog = le32(descriptor, 71),
@@ -90,9 +90,9 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
 fn boot_images(image: &[u8], sector: u32) -> impl Iterator<Item = Extent> {
     const ENTRY_BYTES: usize = 32;
     let offset = |sector: u32| u64::from(sector) * SECTOR_BYTES as u64;
-    let entries = clamp(image, offset(sector), SECTOR_BYTES as u64).chunks_exact(ENTRY_BYTES);
+    let (entries, _) = clamp(image, offset(sector), SECTOR_BYTES as u64).as_chunks::<ENTRY_BYTES>();
     // Other values of the first byte mark headers and extensions.
-    entries.filter(|entry| matches!(entry[0], 0 | 0x88)).filter_map(move |entry| {
+    entries.iter().filter(|entry| matches!(entry[0], 0 | 0x88)).filter_map(move |entry| {
         let size = match (entry[1] & 0x0f, le16(entry, 6)?) {
             // These are the 3 sizes of emulated floppy disks.
             (1, _) => 1200 << 10,

@@ -181,7 +181,10 @@ mod tests {
         let output = Output::default();
         let subscriber = text(filter("info"), false, output.writer());
         let error = std::io::Error::other("disk on fire");
-        tracing::subscriber::with_default(subscriber, || Telemetry { _buffering: None }.fail(exit::FAILURE, &error));
+        let code = tracing::subscriber::with_default(subscriber, || {
+            Telemetry { _buffering: None }.fail(exit::FAILURE, &error)
+        });
+        assert_eq!(code, std::process::ExitCode::FAILURE);
 
         let lines = output.take();
         assert_eq!(lines.lines().count(), 1, "{lines}");

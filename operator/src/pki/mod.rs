@@ -149,7 +149,8 @@ pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
 /// Workers get access to all tenants, because administrators may add more, such as `default`. Other programs get access
 /// only to the namespace's own tenant.
 pub(crate) fn program_identity(namespace: &str, orchestrator: &str, role: Role, name: &str) -> Result<Identity, Error> {
-    let tenant = Some(Tenant(parse_name(namespace)?)).filter(|_| role != Role::Worker);
+    let tenant = Tenant(parse_name(namespace)?);
+    let tenant = (role != Role::Worker).then_some(tenant);
     Ok(Identity { domain: trust_domain(namespace, orchestrator), tenant, role, name: parse_name(name)? })
 }
 

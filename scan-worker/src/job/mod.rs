@@ -13,6 +13,8 @@
 //!
 //! Output is written to storage before the verdict is reported, and takes effect when the verdict is committed.
 
+#![expect(clippy::result_large_err, reason = "a job returns a verdict as an error at most once for each ruleset")]
+
 mod analysis;
 pub mod answers;
 mod bucket_reads;
@@ -100,13 +102,13 @@ pub struct Runner {
 enum Stop {
     Cancelled,
     /// The verdict to report for every ruleset.
-    Failed(Verdict),
+    Failed(Box<Verdict>),
     NeedsBudget,
 }
 
 impl From<Verdict> for Stop {
     fn from(verdict: Verdict) -> Self {
-        Self::Failed(verdict)
+        Self::Failed(Box::new(verdict))
     }
 }
 
@@ -170,7 +172,8 @@ impl Runner {
             Err(Stop::Cancelled) => return Ok(Vec::new()),
             Err(Stop::NeedsBudget) => return Err(NeedsBudget),
             Err(Stop::Failed(verdict)) => {
-                results.extend(prepared.iter().map(|prepared| ruleset_result(&prepared.target, verdict.clone())));
+                results
+                    .extend(prepared.iter().map(|prepared| ruleset_result(&prepared.target, Verdict::clone(&verdict))));
                 return Ok(results);
             }
         };

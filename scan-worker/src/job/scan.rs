@@ -239,7 +239,6 @@ fn findings_budget(scale: usize, prepared: &[PreparedTarget]) -> FindingsBudget 
     )
 }
 
-#[expect(clippy::result_large_err, reason = "it runs once per target, and the verdict becomes part of a message")]
 fn merge_target(
     segment: &SegmentContext<'_>,
     prepared: PreparedTarget,

@@ -10,7 +10,7 @@ use object_store::{
 use scanner::wire::{MAX_MEMBER_HASHES, Unpack};
 use store::Store;
 use tokio::sync::oneshot;
-use types::{ArchiveLimits, ArchiveProblem, Digest, FileOrdinal, Lock as _, RulesetSource, Tenant, Unopened};
+use types::{ArchiveLimits, ArchiveProblem, Digest, FileOrdinal, RulesetSource, Tenant, Unopened};
 
 use super::{
     plan::{Pass, PassTarget},

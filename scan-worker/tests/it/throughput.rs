@@ -91,7 +91,7 @@ fn executable_slices(fixture: &Fixture) -> PathBuf {
     programs.sort();
     let mut written = 0;
     for program in programs {
-        for piece in fs::read(&program).unwrap_or_default().chunks_exact(FILE_BYTES) {
+        for piece in fs::read(&program).unwrap_or_default().as_chunks::<FILE_BYTES>().0 {
             if written == FILES {
                 return fixture.path("");
             }

@@ -33,7 +33,7 @@ impl Sender<'_> {
         let may_shorten = attempt.retry_after.is_none();
         // After a rejection, new alerts end the wait. They must not be blocked by the rejected alert, and sending them
         // shows whether the receiver accepts other alerts.
-        let read_to = Some(self.queue.end()).filter(|_| may_shorten && is_rejected && !self.queue.is_full());
+        let read_to = (may_shorten && is_rejected && !self.queue.is_full()).then(|| self.queue.end());
         let (mut changes, mut entries) = (self.shared.signal.subscribe(), self.shared.signal.subscribe());
         let revision = self.settings.as_ref().map_or(0, |(revision, _)| *revision);
         let changed = async {

@@ -127,7 +127,7 @@ impl Cluster {
         url: &str,
         headers: &[(&str, &str)],
     ) -> DestinationSpec {
-        let secret = Some(SECRET).filter(|_| format != AlertFormat::Slack);
+        let secret = (format != AlertFormat::Slack).then_some(SECRET);
         let change = SecretsChange { format, url: Some(url), secret, headers: Some(headers), has_role: false };
         let updated = DestinationSecrets::update(None, change, self.member.now()).unwrap();
         let sealed = self.keyring.seal(&Tenant::default(), &updated.secrets).unwrap();

@@ -94,7 +94,9 @@ impl<'a> Layout<'a> {
 
 /// Returns an entry of the region table or the metadata table.
 fn find(entries: &[u8], count: u32, guid: Guid) -> Option<&[u8]> {
-    entries.chunks_exact(TABLE_ENTRY_BYTES).take(to_usize(count.into())).find(|entry| entry.starts_with(&guid))
+    let (entries, _) = entries.as_chunks::<TABLE_ENTRY_BYTES>();
+    let entry = entries.iter().take(to_usize(count.into())).find(|entry| entry.starts_with(&guid))?;
+    Some(entry)
 }
 
 /// Checks the signature of a structure and the CRC-32C that follows it.

@@ -63,7 +63,7 @@ impl Program {
         let header = Some(clamp(bytes, le32(bytes, 60)?.into(), u64::MAX)).filter(|it| it.starts_with(b"PE\0\0"))?;
         let (count, optional_bytes) = (u64::from(le16(header, 6)?), u64::from(le16(header, 20)?));
         let table = clamp(header, HEADER_BYTES + optional_bytes, count * SECTION_BYTES as u64);
-        let sections = table.chunks_exact(SECTION_BYTES).filter_map(|section| {
+        let sections = table.as_chunks::<SECTION_BYTES>().0.iter().filter_map(|section| {
             let (size, start) = (le32(section, 16).filter(|size| *size > 0)? as usize, le32(section, 20)? as usize);
             Some((le32(section, 12)?, start..start + size))
         });

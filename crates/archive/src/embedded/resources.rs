@@ -34,5 +34,5 @@ fn entries(tree: &[u8], target: u32) -> impl Iterator<Item = (u32, u32)> {
     let directory = clamp(tree, (target ^ IS_DIRECTORY).into(), u64::MAX);
     let count = |offset| le16(directory, offset).map_or(0, u64::from);
     let table = clamp(directory, 16, 8 * (count(12) + count(14)));
-    table.chunks_exact(8).filter_map(|entry| le32(entry, 0).zip(le32(entry, 4)))
+    table.as_chunks::<8>().0.iter().filter_map(|entry| le32(entry, 0).zip(le32(entry, 4)))
 }

@@ -121,7 +121,7 @@ async fn reports_a_key_missing_from_the_locator() {
     let path = dir.join(&entry.name);
     let mut table = fs::read(&path).unwrap();
     let start = 42 + usize::from(u16::from_le_bytes([table[40], table[41]]));
-    let slots = table[start..].chunks_exact(8).collect::<Vec<_>>();
+    let (slots, _) = table[start..].as_chunks::<8>();
     let last = (0..slots.len() - 1).find(|&at| slots[at] != [0; 8] && slots[at + 1] == [0; 8]).unwrap();
     table[start + last * 8..start + last * 8 + 8].fill(0);
     let sum = xxhash_rust::xxh3::xxh3_64(&table[start..]);

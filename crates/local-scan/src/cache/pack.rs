@@ -150,7 +150,7 @@ impl Pack {
                 single: OnceLock::new(),
             })
         };
-        records.chunks_exact(RECORD_BYTES).map(record).collect()
+        records.as_chunks::<RECORD_BYTES>().0.iter().map(|bytes| record(bytes)).collect()
     }
 
     fn value<'p>(&'p self, record: &'p Record) -> Option<&'p [u8]> {

@@ -277,11 +277,7 @@ fn read_slots(mut table: File, header: Header, file: &RecordFile<'_>) -> io::Res
         let step = usize::try_from(remaining.min(buffer.len() as u64)).map_err(io::Error::other)?;
         table.read_exact(&mut buffer[..step])?;
         hash.update(&buffer[..step]);
-        read.extend(
-            buffer[..step]
-                .chunks_exact(8)
-                .map(|slot| Slot(u64::from_le_bytes(slot.try_into().expect("chunks are 8 bytes")))),
-        );
+        read.extend(buffer[..step].as_chunks().0.iter().map(|slot| Slot(u64::from_le_bytes(*slot))));
         remaining -= step as u64;
     }
     if hash.digest() != checksum {

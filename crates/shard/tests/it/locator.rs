@@ -135,7 +135,7 @@ fn forge(table: &Path, change: impl FnOnce(&mut [u8], &mut Vec<u64>)) {
     let mut bytes = fs::read(table).unwrap();
     let slots_start = SMALLEST + usize::from(u16::from_le_bytes(bytes[40..SMALLEST].try_into().unwrap()));
     let slots = bytes.split_off(slots_start);
-    let mut slots: Vec<_> = slots.chunks_exact(8).map(|slot| u64::from_le_bytes(slot.try_into().unwrap())).collect();
+    let mut slots: Vec<_> = slots.as_chunks().0.iter().map(|slot| u64::from_le_bytes(*slot)).collect();
     change(&mut bytes[SMALLEST..], &mut slots);
     let slots: Vec<_> = slots.into_iter().flat_map(u64::to_le_bytes).collect();
     bytes[CHECKSUM..CHECKSUM + 8].copy_from_slice(&xxh3_64(&slots).to_le_bytes());

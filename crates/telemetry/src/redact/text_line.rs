@@ -55,7 +55,8 @@ fn starts_field(event: &str, at: usize) -> bool {
 fn split_field(fields: &str) -> Option<(&str, &str)> {
     let end = fields.find(|it: char| !(it.is_ascii_lowercase() || it.is_ascii_digit() || "_.".contains(it)))?;
     let (name, rest) = fields.split_at(end);
-    Some((name, rest.strip_prefix('=')?)).filter(|_| (1..=32).contains(&name.len()))
+    let value = rest.strip_prefix('=')?;
+    (1..=32).contains(&name.len()).then_some((name, value))
 }
 
 fn redact_fields(mut fields: &str) -> String {

@@ -165,7 +165,6 @@ pub(crate) enum ReceiptPart {
 pub(crate) struct HuntFilesQuery {
     /// The category of files to list. Default: all files that lack a complete result.
     #[param(inline)]
-    #[param(inline)]
     pub(crate) outcome: Option<ReceiptPart>,
     /// The `next_cursor` of the previous page.
     pub(crate) cursor: Option<String>,

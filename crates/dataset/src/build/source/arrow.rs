@@ -208,7 +208,7 @@ pub(super) fn uuid(bytes: &[u8]) -> String {
 }
 
 fn interval(bytes: &[u8]) -> String {
-    let mut numbers = bytes.chunks_exact(4).map(|number| u32::from_le_bytes(number.try_into().unwrap_or_default()));
+    let mut numbers = bytes.as_chunks().0.iter().map(|number| u32::from_le_bytes(*number));
     let mut next = || numbers.next().unwrap_or_default();
     time::interval(next(), next(), next())
 }

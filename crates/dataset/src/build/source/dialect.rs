@@ -10,7 +10,7 @@ use std::io::{self, BufRead};
 const MAX_HEAD_BYTES: u64 = 1 << 20;
 /// Number of non-comment lines to examine when detecting the CSV dialect.
 const SAMPLE_LINES: usize = 20;
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Lengths of MD5, SHA-1, SHA-256, SHA-384 and SHA-512 in hex digits.
 const HASH_LENGTHS: [usize; 5] = [32, 40, 64, 96, 128];
 

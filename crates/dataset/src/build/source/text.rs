@@ -167,7 +167,7 @@ impl<R: Read> Utf16<R> {
     /// Converts the next block. Returns `false` at the end of the input.
     fn fill(&mut self) -> io::Result<bool> {
         let read = (&mut self.inner).take(BUFFER as u64).read_to_end(&mut self.rest)?;
-        let mut units: Vec<u16> = self.rest.chunks_exact(2).map(|pair| (self.unit)([pair[0], pair[1]])).collect();
+        let mut units: Vec<u16> = self.rest.as_chunks().0.iter().map(|pair| (self.unit)(*pair)).collect();
         // Hold back a trailing high surrogate until more input arrives.
         if read > 0 && units.last().is_some_and(|unit| (0xd800..0xdc00).contains(unit)) {
             units.pop();

@@ -10,8 +10,6 @@ use crate::report::{Better, Row, median};
 
 /// Maximum factor by which `dragnet scan` may be slower than `dragnet yara`.
 const MAX_SCAN_SLOWDOWN: f64 = 1.2;
-/// Target speedup of a trivial scan over release 0.4, which executed the program for each child process.
-const START_UP_SPEEDUP: f64 = 4.0;
 /// The share by which a command may be slower than in an earlier build.
 const NOISE: f64 = 0.1;
 /// Maximum number of differing findings that are printed for each program and input.
@@ -55,8 +53,7 @@ fn compare(label: &str, kind: InputKind, results: &[Rounds]) -> Vec<Row> {
             None => Row::standalone(&format!("{label}: {side} without a peer"), "s", seconds(side)),
         });
         if peers.iter().any(|peer| peer.side == Side::Earlier(cache)) {
-            let target = if kind == InputKind::OneRuleSmallFile { START_UP_SPEEDUP } else { 1.0 - NOISE };
-            rows.push(row(side, Side::Earlier(cache), &"the earlier build").with_ratio_at_least(target));
+            rows.push(row(side, Side::Earlier(cache), &"the earlier build").with_ratio_at_least(1.0 - NOISE));
         }
     }
     for cache in [Cache::Empty, Cache::Warm].into_iter().filter(|_| !kind.uses_yara_x()) {

@@ -8,13 +8,18 @@ use super::files::CorpusKind;
 use super::{Phase, Variant};
 use crate::report::{Better, Row, median};
 use crate::scan::command_report::compare_pairs;
-use crate::scan::whole_command::{Findings, Side};
+use crate::scan::whole_command::{Cache, Findings, Side};
+
+/// Target speedup of `dragnet yara` over the fastest peer, with the rules of an update on distinct programs.
+const COMMAND_TARGET: f64 = 2.0;
 
 /// A program under test. The runs of a peer serve all variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Program {
     Dragnet(Variant),
     Earlier(Variant),
+    /// `dragnet yara` with an empty cache, or that of the earlier build.
+    Command(Side),
     Peer(Side),
 }
 
@@ -55,16 +60,22 @@ pub(super) fn rows(label: &str, kind: CorpusKind, variants: &[Variant], results:
             rows.extend(results.compare_findings(&label, variant, phase));
         }
     }
+    for phase in Phase::ALL {
+        rows.extend(results.compare_command(&format!("{label}, dragnet yara, {phase}"), kind, phase));
+    }
     rows.extend(results.failures.iter().map(|failure| Row::skipped(&format!("{label}: skipped {failure}"))));
     rows
 }
 
 /// Returns the target speedup over `baseline`.
 fn target(kind: CorpusKind, variant: Variant, phase: Phase, baseline: Program) -> Option<f64> {
-    match (variant, baseline) {
-        (Variant::Plain, _) => plain_target(kind, phase, baseline),
-        (Variant::Defaults, Program::Peer(_)) => defaults_target(kind, phase),
-        (Variant::Defaults, Program::Dragnet(_) | Program::Earlier(_)) | (Variant::Bucket, _) => None,
+    if !matches!(baseline, Program::Peer(_)) {
+        return None;
+    }
+    match variant {
+        Variant::Plain => plain_target(kind, phase),
+        Variant::Defaults => defaults_target(kind, phase),
+        Variant::Bucket => None,
     }
 }
 
@@ -73,8 +84,9 @@ fn defaults_target(kind: CorpusKind, phase: Phase) -> Option<f64> {
     let (first, update) = match kind {
         CorpusKind::Pe => (Some(1.0), None),
         CorpusKind::Linux => (Some(1.5), None),
-        CorpusKind::PeHosts | CorpusKind::LinuxHosts => (None, None),
-        CorpusKind::Programs | CorpusKind::ManyPrograms => (Some(1.2), Some(1.0)),
+        CorpusKind::PeHosts => (None, Some(2.0)),
+        CorpusKind::LinuxHosts => (None, Some(1.3)),
+        CorpusKind::Programs | CorpusKind::ManyPrograms => (Some(1.3), Some(1.2)),
     };
     match phase {
         Phase::First => first,
@@ -82,20 +94,18 @@ fn defaults_target(kind: CorpusKind, phase: Phase) -> Option<f64> {
     }
 }
 
-/// Returns the target speedup of the variant `plain`. Those over an earlier build refer to release 0.5.
-fn plain_target(kind: CorpusKind, phase: Phase, baseline: Program) -> Option<f64> {
-    let (first, update, update_over_earlier) = match kind {
-        CorpusKind::Pe => (1.0, None, Some(3.0)),
-        CorpusKind::Linux => (2.0, None, Some(2.0)),
-        CorpusKind::PeHosts => (2.0, Some(2.0), None),
-        CorpusKind::LinuxHosts => (3.0, Some(1.5), None),
-        CorpusKind::Programs | CorpusKind::ManyPrograms => (1.25, Some(1.0), None),
+/// Returns the target speedup over a peer for the variant `plain`.
+fn plain_target(kind: CorpusKind, phase: Phase) -> Option<f64> {
+    let (first, update) = match kind {
+        CorpusKind::Pe => (1.0, None),
+        CorpusKind::Linux => (2.0, None),
+        CorpusKind::PeHosts => (2.0, Some(2.0)),
+        CorpusKind::LinuxHosts => (3.0, Some(1.5)),
+        CorpusKind::Programs | CorpusKind::ManyPrograms => (1.3, Some(1.2)),
     };
-    match (baseline, phase) {
-        (Program::Peer(_), Phase::First) => Some(first),
-        (Program::Peer(_), Phase::Update) => update,
-        (Program::Earlier(_), Phase::Update) => update_over_earlier,
-        (Program::Earlier(_), Phase::First) | (Program::Dragnet(_), _) => None,
+    match phase {
+        Phase::First => Some(first),
+        Phase::Update => update,
     }
 }
 
@@ -135,6 +145,29 @@ impl Results {
         }
         if rows.is_empty() {
             rows.extend([Row::standalone(label, "s", ours.seconds), Row::standalone(label, "CPU s", ours.cpu_seconds)]);
+        }
+        rows
+    }
+
+    /// Compares the time and findings of `dragnet yara` with those of the fastest peer and of the earlier build.
+    fn compare_command(&self, label: &str, kind: CorpusKind, phase: Phase) -> Vec<Row> {
+        let command = Program::Command(Side::DragnetYara(Cache::Empty));
+        let Some(ours) = Cost::median(&self.costs(command, phase)) else { return Vec::new() };
+        let earlier = Program::Command(Side::Earlier(Cache::Empty));
+        let earlier = Cost::median(&self.costs(earlier, phase)).map(|cost| (earlier, cost));
+        let has_target = phase == Phase::Update && matches!(kind, CorpusKind::Programs | CorpusKind::ManyPrograms);
+        let mut rows = Vec::new();
+        for (baseline, theirs) in self.fastest_peer(Variant::Plain, phase).into_iter().chain(earlier) {
+            let against = format!("{label}: against {baseline}");
+            let mut time = Row::against_peer(&against, "s", ours.seconds, theirs.seconds, Better::Lower);
+            if has_target && matches!(baseline, Program::Peer(_)) {
+                time = time.with_ratio_at_least(COMMAND_TARGET);
+            }
+            rows.push(time);
+            if let Some(expected) = self.runs_of(baseline, phase).next() {
+                let found = self.runs_of(command, phase).map(|run| (run.program, &run.findings));
+                rows.push(compare_pairs(label, found, baseline, &expected.findings));
+            }
         }
         rows
     }
@@ -184,8 +217,8 @@ impl fmt::Display for Program {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Dragnet(variant) => write!(f, "dragnet ({variant})"),
-            Self::Earlier(_) => f.write_str("the earlier build"),
-            Self::Peer(peer) => write!(f, "{peer}"),
+            Self::Earlier(_) | Self::Command(Side::Earlier(_)) => f.write_str("the earlier build"),
+            Self::Command(side) | Self::Peer(side) => write!(f, "{side}"),
         }
     }
 }
@@ -228,7 +261,18 @@ mod tests {
     fn default_settings_have_their_own_targets() {
         let rows = rows("programs", CorpusKind::ManyPrograms, &[Variant::Defaults], &results(Variant::Defaults));
         let targets: Vec<_> = rows.iter().filter(|row| row.unit == "s").map(|row| row.target.as_deref()).collect();
-        assert_eq!(targets, [Some("ratio >= 1.2"), Some("ratio >= 1")]);
+        assert_eq!(targets, [Some("ratio >= 1.3"), Some("ratio >= 1.2")]);
+    }
+
+    #[test]
+    fn command_is_compared_with_the_fastest_peer_and_the_earlier_build() {
+        let mut results = results(Variant::Defaults);
+        results.runs.push(run(Program::Command(Side::DragnetYara(Cache::Empty)), Phase::Update, 0.5, &["new"]));
+        results.runs.push(run(Program::Command(Side::Earlier(Cache::Empty)), Phase::Update, 0.75, &["other"]));
+        let rows = results.compare_command("programs", CorpusKind::Programs, Phase::Update);
+        assert_eq!(rows[0].what, "programs: against yr");
+        assert_eq!(verdicts(&rows, "s"), [(Some(3.0), Some(true)), (Some(1.5), None)]);
+        assert_eq!(verdicts(&rows, "pairs"), [(None, Some(true)), (None, Some(false))]);
     }
 
     #[test]

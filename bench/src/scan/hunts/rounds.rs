@@ -12,7 +12,7 @@ use super::{Phase, Variant};
 use crate::bucket::peer::download;
 use crate::measure::{exited_children, timed};
 use crate::scan::many::{Options, TIME_BUDGET_SECONDS};
-use crate::scan::whole_command::{Findings, Side, WholeCommand, parse_lines, run_peer};
+use crate::scan::whole_command::{Cache, Findings, Side, WholeCommand, parse_lines, run_peer};
 
 pub(super) struct Bench<'a> {
     pub(super) options: &'a Options<'a>,
@@ -35,8 +35,14 @@ impl Bench<'_> {
                     self.hunt(earlier, Program::Earlier(variant), variant, corpus, &mut results)?;
                 }
             }
+            let command = Side::DragnetYara(Cache::Empty);
+            self.scan(Program::Command(command), command, corpus, &mut results)?;
+            if self.earlier.is_some() {
+                let command = Side::Earlier(Cache::Empty);
+                self.scan(Program::Command(command), command, corpus, &mut results)?;
+            }
             for peer in std::mem::take(&mut results.peers) {
-                match self.scan(peer, corpus, &mut results) {
+                match self.scan(Program::Peer(peer), peer, corpus, &mut results) {
                     Ok(()) => results.peers.push(peer),
                     Err(error) => results.failures.push(format!("{peer}: {error:#}")),
                 }
@@ -79,15 +85,16 @@ impl Bench<'_> {
     }
 
     /// Scans the directory with the rules that each phase adds.
-    fn scan(&self, peer: Side, corpus: &Corpus, results: &mut Results) -> Result<()> {
-        let program = Program::Peer(peer);
+    fn scan(&self, program: Program, side: Side, corpus: &Corpus, results: &mut Results) -> Result<()> {
+        let caches = tempfile::tempdir().context("failed to create a directory for caches")?;
         for phase in Phase::ALL {
             if !has_time_left(&results.costs(program, phase)) {
                 continue;
             }
             let rules = self.sources.added(phase).to_owned();
-            let commands = WholeCommand::with_program(self.dragnet.to_owned(), self.options, self.tmpfs, rules);
-            let mut command = commands.command(peer, &corpus.path)?;
+            let mut commands = WholeCommand::with_program(self.dragnet.to_owned(), self.options, caches.path(), rules);
+            commands.earlier = self.earlier.map(Path::to_owned);
+            let mut command = commands.command(side, &corpus.path)?;
             let ((_, printed), cost) = with_cost(|| run_peer(command.arg("-r")))?;
             let pairs = parse_lines(&printed, &corpus.path).into_iter();
             let findings: Findings = pairs.map(|(rule, path)| (rule, relative(&path).to_owned())).collect();

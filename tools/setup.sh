@@ -92,6 +92,7 @@ find_missing() {
     have ldb || missing+=(rocksdb-tools)
     have curl || missing+=(curl)
     have jq || missing+=(jq)
+    have clamdscan || missing+=(clamdscan)
     have tinyproxy || missing+=(tinyproxy-bin) # the program without its service
     have pgrep && have sysctl || missing+=(procps)
     # Tests build their archives with these. bsdtar is also the peer in the scan benchmark.
@@ -120,8 +121,7 @@ find_missing() {
     have java && have javac || missing+=(default-jdk-headless)
     have mvn || missing+=(maven)
     have promtool || missing+=(prometheus) # tests the alerts
-    have clamdscan || missing+=(clamdscan) # clients of `dragnet clamd`
-    /usr/bin/python3 -c 'import pyclamd' 2>/dev/null || missing+=(python3-pyclamd)
+    /usr/bin/python3 -c 'import pyclamd' 2>/dev/null || missing+=(python3-pyclamd) # clients of `dragnet clamd`
     have rspamd || missing+=(rspamd)
     have skopeo || missing+=(skopeo) # copies the container image that a test scans
     have chromium || missing+=(chromium) # for the tests of the web UI

@@ -13,10 +13,8 @@ const PORTS: u16 = 64;
 
 /// The guides that are not run. `documented_commands_parse` checks their commands.
 const NOT_RUN: &[&str] = &[
-    // `clamd::rspamd` runs the configuration in this one.
-    "guides/clamd.md",
-    // This one does not show the rules and files that its commands use.
-    "guides/rule-changes.md",
+    // This one needs an S3 server with SQS, which `make test` does not install.
+    "guides/buckets.md",
     // This one needs Kubernetes.
     "operations/kubernetes-install.md",
     // This one rebuilds Dragnet.
@@ -43,7 +41,26 @@ guides! {
     concepts: "concepts.md",
     install: "install.md",
     quickstart: "quickstart.md",
+    alerts: "guides/alerts.md",
+    attention: "guides/attention.md",
+    automate: "guides/automate.md",
+    backup: "guides/backup.md",
+    clamd: "guides/clamd.md",
+    feeds: "guides/feeds.md",
+    hosts: "guides/hosts.md",
+    known_hashes: "guides/known-hashes.md",
+    kubernetes: "guides/kubernetes.md",
+    monitoring: "guides/monitoring.md",
+    noise: "guides/noise.md",
+    reports: "guides/reports.md",
+    roles: "guides/roles.md",
+    rule_changes: "guides/rule-changes.md",
     scan: "guides/scan.md",
+    search: "guides/search.md",
+    triage: "guides/triage.md",
+    unscanned: "guides/unscanned.md",
+    upgrade: "guides/upgrade.md",
+    uploads: "guides/uploads.md",
 }
 
 fn run(page: &str) {

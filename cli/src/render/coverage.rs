@@ -14,10 +14,10 @@ pub const MAX_UNREADABLE_LINES: usize = 20;
 
 /// Prints each gap that is not permanent, with its action. Omits the files after a limit that the user set.
 ///
-/// Also warns of an empty corpus, because a volume that has never been mounted looks the same.
+/// Also warns of a deleted corpus, and of an empty one, because a volume that has never been mounted looks the same.
 pub fn warn(gaps: &Coverage) {
-    let empty = gaps.iter().filter(|gap| gap.kind == GapKind::Empty);
-    for gap in gaps.open_gaps().filter(|gap| gap.kind != GapKind::Unfinished).chain(empty) {
+    let absent = gaps.iter().filter(|gap| gap.is_absent_corpus());
+    for gap in gaps.open_gaps().filter(|gap| gap.kind != GapKind::Unfinished).chain(absent) {
         notify(format!("warning: {}", one_line(&gap.message)));
         gap.action.iter().for_each(|action| notify(format!("   help: {}", one_line(action))));
     }

@@ -61,6 +61,9 @@ impl Cluster {
                     progress.gaps.add(v1::CoverageGap::new(GapKind::NotSearched, "", 0).with_detail(detail));
                 }
             }
+            if request.cursor.is_empty() {
+                progress.gaps.include(self.deleted_corpus_gaps(&request.corpora).await?);
+            }
             progress.found.extend((!page.matches.is_empty()).then_some(0));
             (progress.next, progress.remaining_files) = (page.cursor, page.remaining_files);
             page.cursor = progress.cursor().unwrap_or_default();

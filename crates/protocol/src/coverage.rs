@@ -50,6 +50,7 @@ impl Kind {
             | Self::ScanFailed
             | Self::DeletedFiles
             | Self::DeletedContents
+            | Self::DeletedCorpus
             | Self::ContainerBytes
             | Self::ChangingFiles
             | Self::LostRecords

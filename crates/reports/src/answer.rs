@@ -88,6 +88,8 @@ pub async fn answer_from(
     notes.extend(evidence.may_have_expired.then(|| EXPIRED_NOTE.to_owned()));
     notes.extend(definition.notes.iter().cloned());
     let skipped = status.gaps.as_mut().and_then(|gaps| gaps.skipped.take()).unwrap_or_default();
+    let deleted = cluster.deleted_corpus_gaps(&report.corpora).await?;
+    status.gaps.get_or_insert_default().include(deleted);
     let gaps = Gaps::new(name, &entries, evidence, &mut status);
     let (hosts, places_without_host) = hosts::summarize(&entries, &places);
     let results = places.into_iter().enumerate().map(|(at, places)| IndicatorResult {

@@ -73,7 +73,7 @@ pub(super) async fn run(path: &Path, ctx: &mut Context) -> Result<()> {
         let message = "it is unknown whether there is a file at this path".to_owned();
         return Err(CheckFailed { exit_code: EXIT_UNKNOWN, message }.into());
     }
-    bail!("no corpus has stored a file at this path")
+    bail!("no corpus has listed a file at this path")
 }
 
 async fn find(cluster: &Cluster, path: &Path) -> Result<PathAnswer> {

@@ -3,11 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use client::{
-    Cluster,
-    coverage::{GapKind, Verdict},
-    reads::Reads,
-};
+use client::{Cluster, coverage::Verdict, reads::Reads};
 use reports::{
     Extent, Grade, HitContext, HitKind, IndicatorResult, ReportAnswer, ReportCounts, ReportIndicator, ReportPlace,
 };
@@ -80,7 +76,7 @@ pub(super) async fn run(
     } else {
         print_text(&answer, &excerpts, &mut ctx.out)?;
     }
-    for gap in answer.gaps.iter().filter(|gap| !gap.permanent || gap.kind == GapKind::Empty) {
+    for gap in answer.gaps.iter().filter(|gap| !gap.permanent || gap.is_absent_corpus()) {
         notify(format!("warning: {}", one_line(&gap.message)));
         gap.action.iter().for_each(|action| notify(format!("   help: {}", one_line(action))));
     }

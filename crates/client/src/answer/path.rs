@@ -46,7 +46,13 @@ impl Cluster {
             }
         }
         if places.is_empty() {
-            return Ok(PathAnswer { places, answer: worst_absence(absences) });
+            let mut answer = worst_absence(absences);
+            if corpora.is_empty() {
+                // The path may be in a corpus that was deleted.
+                let gaps = Coverage::from(self.deleted_corpus_gaps(&[]).await?);
+                answer.reason = gaps.summarize(answer.reason, None);
+            }
+            return Ok(PathAnswer { places, answer });
         }
         places.sort_by_key(|place| place.gone);
         let subject = Subject { places: &places, total: places.len() as u64, is_whole: true, is_path: true };
@@ -165,7 +171,7 @@ pub(super) fn absence(facts: &v1::ExplainedPath, gaps: &Coverage) -> FileAnswer 
 
     if !facts.exclusion.is_empty() && archive.is_none() {
         return excluded(
-            format!("corpus {corpus} never scans this path: {}", facts.exclusion),
+            format!("corpus {corpus} never scans this path: {}", describe_exclusion(facts)),
             Some(change_patterns(corpus)),
         );
     }
@@ -221,7 +227,7 @@ pub(super) fn add_staleness(answer: &mut FileAnswer, place: &FilePlace, facts: &
     let is_replaced = matches!(place.gone_reason, Some(EndReason::Replaced | EndReason::Touched));
     if place.gone && !facts.exclusion.is_empty() {
         answer.result = FileResult::Excluded;
-        answer.reason = format!("corpus {corpus} no longer scans this path: {}", facts.exclusion);
+        answer.reason = format!("corpus {corpus} no longer scans this path: {}", describe_exclusion(facts));
         answer.remedy = Some(change_patterns(corpus));
     // A member that is no longer in its archive will have no new version.
     } else if is_replaced && place.member.is_empty() {
@@ -237,6 +243,11 @@ pub(super) fn add_staleness(answer: &mut FileAnswer, place: &FilePlace, facts: &
     } else {
         answer.listed_at = facts.listed_at_ms.map(Timestamp);
     }
+}
+
+/// Returns the reason why a corpus never scans a path. The leader words it for verdicts, whose callers send keys.
+fn describe_exclusion(facts: &v1::ExplainedPath) -> String {
+    facts.exclusion.replace("the key", "the path")
 }
 
 fn describe_unreadable(entry: &v1::UnreadablePath, corpus: &str) -> String {

@@ -78,3 +78,11 @@ fn kept_finding_is_listed_once_and_does_not_change_the_result() {
     assert_eq!(answer.reason, "no rule matched; work is still open on 1 earlier finding");
     assert_eq!((answer.total_findings, answer.findings[0].kept, answer.findings[0].gone), (1, true, false));
 }
+
+#[test]
+fn exclusion_speaks_of_a_path() {
+    let exclusion = "the corpus's patterns exclude the key".to_owned();
+    let facts = v1::ExplainedPath { corpus: "share".to_owned(), exclusion, ..Default::default() };
+    let answer = absence(&facts, &v1::AnswerCoverage::default().into());
+    assert_eq!(answer.reason, "corpus share never scans this path: the corpus's patterns exclude the path");
+}

@@ -1,5 +1,6 @@
 //! The coverage of look-ups, searches and rule tests, and the verdict that follows from it.
 
+mod deleted;
 mod progress;
 mod skipped;
 mod text;
@@ -56,6 +57,14 @@ pub struct Gap {
 
 fn serialize_kind<S: Serializer>(kind: &GapKind, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&kind.name())
+}
+
+impl Gap {
+    /// Returns whether the gap is a whole corpus that the user may expect an answer to cover. Such a gap is permanent,
+    /// but deserves a warning.
+    pub const fn is_absent_corpus(&self) -> bool {
+        matches!(self.kind, GapKind::Empty | GapKind::DeletedCorpus)
+    }
 }
 
 impl Verdict {
@@ -196,6 +205,16 @@ mod tests {
             "unknown; no MD5 for 1,200 files or members in corpus a; 2 archives not fully opened in 2 corpora"
         );
         assert_eq!(coverage.first_action(Some(HashKind::Sha1)), None);
+    }
+
+    #[test]
+    fn deleted_corpora_are_named_but_leave_the_verdict() {
+        let deleted = |corpus| v1::CoverageGap::new(GapKind::DeletedCorpus, corpus, 2);
+        let one = coverage(&[deleted("a")]);
+        assert_eq!(one.verdict(false, None), Verdict::NotSeen);
+        assert_eq!(one.summarize("not seen".to_owned(), None), "not seen; 2 files not searched in deleted corpus a");
+        let two = coverage(&[deleted("a"), deleted("b")]);
+        assert_eq!(two.summarize("not seen".to_owned(), None), "not seen; 4 files not searched in 2 deleted corpora");
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
         GapKind::Unlisted => "listing not finished".to_owned(),
         GapKind::UnreadableEntries => either("unreadable directory or file", "unreadable directories or files"),
         GapKind::QueuedEvents => format!("{} not stored yet", plural(number, "changed file")),
-        GapKind::NotSearched => format!("{files} not searched"),
+        GapKind::NotSearched | GapKind::DeletedCorpus => format!("{files} not searched"),
         GapKind::PartlyRead => format!("{files} not fully read"),
         GapKind::UnreadableFiles => format!("{} not fully hashed", plural(number, "unreadable file")),
         GapKind::NotHashed => format!("{} yet", without_hash(&files)),
@@ -60,10 +60,11 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
         GapKind::Vanished => format!("{} vanished during the last listing", either("entry", "entries")),
         GapKind::Empty => "no files".to_owned(),
     };
+    let state = if kind == GapKind::DeletedCorpus { "deleted " } else { "" };
     match corpora {
         [] => cause,
-        [corpus] => format!("{cause} in corpus {corpus}"),
-        _ => format!("{cause} in {} corpora", count(corpora.len() as u64)),
+        [corpus] => format!("{cause} in {state}corpus {corpus}"),
+        _ => format!("{cause} in {} {state}corpora", count(corpora.len() as u64)),
     }
 }
 
@@ -128,6 +129,9 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
         }
         GapKind::Excluded => format!("run `{set} --no-include --no-exclude`"),
         GapKind::Empty => format!("check that the location in {show} is right, and that its volume is mounted"),
+        GapKind::DeletedCorpus => {
+            "add the corpus again to search it; `dragnet corpus list` shows how long its results are kept".to_owned()
+        }
         GapKind::UnopenedArchives
         | GapKind::DeletedFiles
         | GapKind::DeletedContents

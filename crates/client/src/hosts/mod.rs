@@ -156,6 +156,7 @@ impl Cluster {
                 return Err(Error::InvalidInput("the name of a host must have 1 to 4,095 bytes".to_owned()));
             }
             let mut survey = Survey { host: name.as_deref().map(display_key), ..Survey::default() };
+            survey.gaps.include(self.deleted_corpus_gaps(&[]).await?);
             let request =
                 v1::ListHostsRequest { tenant: self.tenant().to_string(), host: name.unwrap_or_default(), ..page };
             let open = |channel| {

@@ -194,6 +194,9 @@ impl Cluster {
             if page.gaps.is_none() && request.cursor.is_empty() {
                 found.progress.gaps = self.listing_gaps(&request.corpora, query.subject()).await?;
             }
+            if request.cursor.is_empty() {
+                found.progress.gaps.include(self.deleted_corpus_gaps(&request.corpora).await?);
+            }
             found.progress.gaps.add_ignored_members("", &page, &query);
             found.add(page, &kinds)?;
             let places = found.places.len();

@@ -43,7 +43,7 @@ impl Cluster {
                 on_conflict: on_conflict.into(),
             };
             let query = self.call("start the query", timeout, request).await?;
-            Ok(Query::from_wire(query)?)
+            self.convert_query(query).await
         })
     }
 
@@ -60,18 +60,19 @@ impl Cluster {
     pub fn query<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Query>> {
         Box::pin(async move {
             let request = v1::GetQueryRequest { key: Some(self.key(name)) };
-            Ok(Query::from_wire(self.call("open the query", TIMEOUT, request).await?)?)
+            let query = self.call("open the query", TIMEOUT, request).await?;
+            self.convert_query(query).await
         })
     }
 
     /// Stops a query's search, and keeps its results.
     pub fn cancel_query<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Query>> {
-        Box::pin(async move { changed(self.change_query(name, v1::QueryAction::Cancel, "cancel the query").await?) })
+        Box::pin(async move { self.change_search(name, v1::QueryAction::Cancel, "cancel the query").await })
     }
 
     /// Searches the files that a query has not covered, including those that it could not read.
     pub fn refresh_query<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Query>> {
-        Box::pin(async move { changed(self.change_query(name, v1::QueryAction::Refresh, "refresh the query").await?) })
+        Box::pin(async move { self.change_search(name, v1::QueryAction::Refresh, "refresh the query").await })
     }
 
     /// Deletes a query with its results.
@@ -115,8 +116,20 @@ impl Cluster {
         let request = v1::ChangeQueryRequest { key: Some(self.key(name)), action: action.into(), digest: Vec::new() };
         self.call(operation, TIMEOUT, request).await
     }
-}
 
-fn changed(response: v1::ChangeQueryResponse) -> Result<Query> {
-    Ok(Query::from_wire(response.query.ok_or_else(ConvertError::missing("query"))?)?)
+    /// Applies an action after which the query still exists, and returns the query.
+    async fn change_search(&self, name: &Name, action: v1::QueryAction, operation: &str) -> Result<Query> {
+        let response = self.change_query(name, action, operation).await?;
+        self.convert_query(response.query.ok_or_else(ConvertError::missing("query"))?).await
+    }
+
+    /// Converts a query, and adds the gaps of deleted corpora. A running query has no answer yet, and is polled often.
+    async fn convert_query(&self, mut wire: v1::RuleQuery) -> Result<Query> {
+        if wire.state() != v1::RuleQueryState::Running
+            && let Some(gaps) = &mut wire.gaps
+        {
+            gaps.include(self.deleted_corpus_gaps(&wire.corpora).await?);
+        }
+        Ok(Query::from_wire(wire)?)
+    }
 }

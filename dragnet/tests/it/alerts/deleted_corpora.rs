@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use protocol::v1::{self, scan_client::ScanClient};
-use serde_json::Value;
+use serde_json::{Value, json};
 use testkit::free_ports;
 use tonic::{Code, Status};
 use types::Digest;
@@ -92,6 +92,45 @@ fn deleted_corpus_answers_nothing_and_returns_with_its_findings_and_triage() {
     assert!(now_open.is_superset(&open) && now_open.len() == 3 && !now_open.contains(&resolved), "{now_open:?}");
     fixture.wait_receipt("siem", [4, 0, 0, 0]);
     fixture.ok(&download);
+}
+
+#[test]
+fn negative_answers_name_a_deleted_corpus_while_its_results_are_kept() {
+    const GAP: &str = "1 file not searched in deleted corpus files";
+    let fixture = Fixture::start();
+    fixture.cluster.write_dir("other", &[]);
+    fixture.write("other/hay", "hay");
+    fixture.ok("corpus add other other");
+    fixture.push("words", &[NEEDLE]);
+    fixture.add_files("first", 1, "needle");
+    fixture.wait_scanned(1);
+    fixture.delete_corpus(DAY_MS).unwrap();
+    let hash = Digest::of(b"needle first 0");
+    let look_up = format!("lookup {hash}");
+    eventually("the other corpus is hashed", || fixture.run(&look_up).status.success());
+    fixture.write("iocs.txt", "moth.example.com\n");
+    fixture.write("needle.yar", NEEDLE);
+
+    let commands = ["lookup --path first/0", "search needle", "report add iocs.txt", "rules query needle.yar"];
+    for command in commands.into_iter().chain([look_up.as_str()]) {
+        let (_, notes) = fixture.streams(command, 0);
+        assert!(notes.contains(&format!("warning: {GAP}\n   help: add the corpus again")), "{command}: {notes}");
+    }
+    fixture.fails(&format!("file show {hash}"), GAP);
+    let (shown, error) = fixture.streams("file show files/first/0", 1);
+    assert!(error.contains("no corpus has listed a file at this path"), "{error}");
+    assert!(shown.contains(&format!("the path is outside every corpus; {GAP}")), "{shown}");
+
+    let deleted_gaps = |command: &str| {
+        let summary = fixture.objects(command).pop().unwrap();
+        let gaps = summary["summary"]["gaps"].as_array().unwrap().iter();
+        let deleted = gaps.filter(|gap| gap["kind"] == "deleted_corpus");
+        deleted.map(|gap| json!([gap["corpus"], gap["count"], gap["permanent"]])).collect::<Vec<_>>()
+    };
+    assert_eq!(deleted_gaps(&look_up), [json!(["files", 1, true])]);
+    assert!(deleted_gaps(&format!("{look_up} --corpus other")).is_empty());
+    fixture.ok("corpus remove files");
+    assert!(deleted_gaps(&look_up).is_empty());
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use corpus::display_key;
 use protocol::v1;
 use serde::Serialize;
+use types::ArchiveProblem;
 use utoipa::ToSchema;
 
 /// The remedies for unsupported formats, by the name that a problem's description gives them.
@@ -66,7 +67,7 @@ pub(crate) fn remedy(cause: &str, detail: &str, corpus: &str) -> String {
             let conversion = CONVERSIONS.iter().find(|(names, _)| names.iter().any(|name| detail.contains(*name)));
             conversion.map_or("extract it with another tool, such as `7z x FILE`", |(_, text)| *text).to_owned()
         }
-        "too_large" => format!("run `dragnet corpus set {corpus}` with {}", limit_flags(detail)),
+        "too_large" => limit_remedy(detail, corpus),
         "damaged" => "collect or upload it again".to_owned(),
         "unreadable" if detail == protocol::LOOKUP_FAILED => "make the dataset's servers reachable".to_owned(),
         "unreadable" => crate::unreadable::remedy(detail).to_owned(),
@@ -79,16 +80,38 @@ pub(crate) fn remedy(cause: &str, detail: &str, corpus: &str) -> String {
     }
 }
 
-fn limit_flags(detail: &str) -> &'static str {
-    if detail.contains("depth limit") {
-        "a higher `--max-archive-depth`"
-    } else if detail.contains("member limit") {
-        "a higher `--max-archive-members`"
-    } else if detail.contains("total size limit") {
-        "a higher `--max-archive-size`"
-    } else {
-        "a higher `--max-container-size` for a collection, or `--scan-large-files` for a plain file"
+/// Returns the actions for the limits that `detail` names. If it names none, the stored file itself is too large.
+fn limit_remedy(detail: &str, corpus: &str) -> String {
+    let set = format!("run `dragnet corpus set {corpus}` with");
+    let mut remedies = Vec::new();
+    for problem in ArchiveProblem::ALL {
+        if !detail.contains(&problem.to_string()) {
+            continue;
+        }
+        remedies.push(match problem {
+            ArchiveProblem::DepthLimit => format!("{set} a higher `--max-archive-depth`"),
+            ArchiveProblem::MemberLimit => format!("{set} a higher `--max-archive-members`"),
+            ArchiveProblem::TotalSizeLimit => format!("{set} a higher `--max-archive-size`"),
+            ArchiveProblem::MemberSizeLimit => format!("{set} a higher `--max-file-size`, or `--scan-large-files`"),
+            ArchiveProblem::MemoryLimit => {
+                "raise the workers' `--memory-limit-mib`, or extract it with another tool".to_owned()
+            }
+            ArchiveProblem::FindingsLimit => "fix or disable the rule that matches most of its members".to_owned(),
+            // A container's own bytes matter only once no limit hides its members. This problem comes last.
+            ArchiveProblem::ContainerBytes if remedies.is_empty() => format!(
+                "it was scanned member by member; to scan its own bytes too, {set} a higher `--max-file-size` (at most \
+                 2 GB)"
+            ),
+            _ => continue,
+        });
     }
+    if remedies.is_empty() {
+        return format!(
+            "{set} a higher `--max-file-size`; above 2 GB, use `--scan-large-files` for a plain file, or a higher \
+             `--max-container-size` for a collection"
+        );
+    }
+    remedies.join("; ")
 }
 
 #[cfg(test)]
@@ -106,5 +129,25 @@ mod tests {
         ] {
             assert!(remedy(cause, detail, "fleet").contains(expected), "{detail}");
         }
+    }
+
+    #[test]
+    fn remedy_names_only_the_flags_that_lift_the_limit() {
+        let container = "scanned only member by member (more than 1048576 bytes, so only its members are scanned)";
+        let with_member = format!("a.log: member size limit (more than 1048576 bytes); {container}");
+        for (detail, expected) in [
+            ("", &["--max-file-size", "--scan-large-files", "--max-container-size"][..]),
+            (container, &["--max-file-size"]),
+            (with_member.as_str(), &["--max-file-size", "--scan-large-files"]),
+            ("a.zip: depth limit; member limit", &["--max-archive-depth", "--max-archive-members"]),
+            ("total size limit", &["--max-archive-size"]),
+            ("a.xz: memory limit", &["--memory-limit-mib"]),
+            ("findings limit", &[]),
+        ] {
+            let text = remedy("too_large", detail, "fleet");
+            let flags: Vec<_> = text.split('`').filter(|part| part.starts_with("--")).collect();
+            assert_eq!(flags, expected, "{detail}");
+        }
+        assert!(remedy("too_large", container, "fleet").starts_with("it was scanned member by member; "));
     }
 }

@@ -218,11 +218,28 @@ fn format_file(file: &FileException<'_>) -> String {
     format!("{:<10}  {corpus}/{name}  ({ruleset} v{version}){causes}", reason(exception))
 }
 
+/// Describes why an archive was not fully scanned. Lists only those problems apart that the detail does not name.
 fn archive_cause(file: &FileException<'_>) -> Option<String> {
-    let problems: Vec<_> = file.archive_problems.iter().map(ToString::to_string).collect();
-    let detail = file.archive_detail.map(|detail| format!(": {}", corpus::display_key(detail.as_bytes())));
-    let detail = detail.unwrap_or_default();
-    (!problems.is_empty()).then(|| format!("archive not fully scanned ({}){detail}", problems.join(", ")))
+    if file.archive_problems.is_empty() {
+        return None;
+    }
+    let mut text = "archive not fully scanned".to_owned();
+    let mut problems: Vec<_> = file.archive_problems.iter().map(ToString::to_string).collect();
+    if let Some(detail) = file.archive_detail {
+        problems.retain(|problem| !names_problem(detail, problem));
+    }
+    if !problems.is_empty() {
+        text += &format!(" ({})", problems.join(", "));
+    }
+    if let Some(detail) = file.archive_detail {
+        text += &format!(": {}", corpus::display_key(detail.as_bytes()));
+    }
+    Some(text)
+}
+
+/// Returns whether a detail such as `a.exe: damaged (wrong checksum); b.exe: encrypted` names `problem`.
+fn names_problem(detail: &str, problem: &str) -> bool {
+    detail.split([':', ';', ',', '(']).any(|part| part.trim() == problem)
 }
 
 fn reason(exception: Option<Exception>) -> String {
@@ -257,7 +274,33 @@ mod tests {
         let details = v1::ReadExceptionsResponse { segment: Some(segment), names, ..Default::default() };
         let lines: Vec<_> = exceptions::files(&details).unwrap().iter().map(format_file).collect();
         assert_eq!(lines[0], "too_large   files/a.zip  (rules v1): archive not fully scanned (depth limit)");
-        assert!(lines[1].starts_with("matched     files/b.zip  (rules v1): archive not fully scanned (encrypted): x"));
+        assert!(lines[1].starts_with("matched     files/b.zip  (rules v1): archive not fully scanned: x"));
         assert!(!lines[1].contains('\u{1b}'), "{}", lines[1]);
+    }
+
+    #[test]
+    fn each_problem_of_an_archive_is_named_once() {
+        use ArchiveProblem::{Damaged, Encrypted, Unsupported};
+        for (archive_problems, detail, expected) in [
+            (vec![Unsupported], "unsupported (Outlook PST)", ": unsupported (Outlook PST)"),
+            (vec![Encrypted, Damaged], "a: encrypted, 9 bytes; b: damaged", ": a: encrypted, 9 bytes; b: damaged"),
+            (vec![Encrypted, Damaged], "encrypted.txt: damaged", " (encrypted): encrypted.txt: damaged"),
+        ] {
+            let file = FileException {
+                ruleset: "rules",
+                version: 1,
+                corpus: "files",
+                segment: 0,
+                file: 0,
+                key: None,
+                exception: None,
+                storage_error: None,
+                segment_error: None,
+                rules: Vec::new(),
+                archive_problems,
+                archive_detail: Some(detail),
+            };
+            assert_eq!(archive_cause(&file), Some(format!("archive not fully scanned{expected}")));
+        }
     }
 }

@@ -5,12 +5,12 @@ use authoring::copies::{CopiesOutcome, read_plan};
 use client::triage::{TriageState, TriageUpdate};
 use serde_json::json;
 
-use super::{change::change_with, check_closed, collect_ids};
+use super::{Applied, change::change_with, check_closed, check_ids, collect_ids};
 use crate::{
     commands::Context,
     confirm::{ask, is_interactive, is_yes},
     dirs,
-    render::{count, one_line, plural},
+    render::{count, one_line},
     report::{UsageError, notify},
 };
 
@@ -31,12 +31,14 @@ pub(super) async fn run(state: TriageState, arguments: &[String], note: Option<&
         plan = Box::pin(read_plan(&ctx.cluster, &selected, dirs::outlines(false))).await?;
     }
 
+    // The plan has its own warning for unknown IDs.
+    let (unknown, _) = check_ids(&selected, &ctx.cluster).await;
     let ids = plan.ids(&selected);
     let update = TriageUpdate { state: Some(state), note, ..TriageUpdate::default() };
     Box::pin(change_with(Some(&plan), &ids, update, &ctx.cluster)).await?;
     warn(&plan.warnings());
     check_closed(&selected, &ctx.cluster).await.into_iter().for_each(notify);
-    print(ids.len() as u64, &plan.outcome(), ctx)
+    print(Applied { total: ids.len() as u64, unknown }, &plan.outcome(), ctx)
 }
 
 fn warn(warnings: &[String]) {
@@ -45,17 +47,17 @@ fn warn(warnings: &[String]) {
     }
 }
 
-fn print(total: u64, outcome: &CopiesOutcome, ctx: &mut Context) -> Result<()> {
+fn print(applied: Applied, outcome: &CopiesOutcome, ctx: &mut Context) -> Result<()> {
     let state = TriageState::FalsePositive;
     if ctx.out.is_json() {
-        return ctx.out.value(&json!({ "state": state, "findings": total, "copies": outcome }));
+        return ctx.out.value(&json!({ "state": state, "findings": applied.total, "copies": outcome }));
     }
-    let copies = if outcome.marked == 1 { "copy" } else { "copies" };
-    ctx.out.line(format!(
-        "set {} to {state}, including {} {copies}",
-        plural(total, "finding"),
-        count(outcome.marked)
-    ))?;
+    let copies = match outcome.marked {
+        0 => String::new(),
+        1 => ", including 1 copy".to_owned(),
+        marked => format!(", including {} copies", count(marked)),
+    };
+    ctx.out.line(applied.describe(|findings| format!("set {findings} to {state}{copies}")))?;
     for suppression in &outcome.suppressions {
         let verb = if suppression.is_new { "added" } else { "kept" };
         ctx.out.line(format!("{verb} suppression {}: {}", suppression.id, suppression.target()))?;

@@ -181,20 +181,21 @@ async fn set(
     if all_copies {
         return Box::pin(copies::run(state, ids, note, ctx)).await;
     }
-    let total = apply(TriageUpdate { state: Some(state), note, ..TriageUpdate::default() }, ids, &ctx.cluster).await?;
+    let applied =
+        apply(TriageUpdate { state: Some(state), note, ..TriageUpdate::default() }, ids, &ctx.cluster).await?;
     if ctx.out.is_json() {
-        return ctx.out.value(&json!({ "state": state, "findings": total }));
+        return ctx.out.value(&json!({ "state": state, "findings": applied.total }));
     }
-    ctx.out.line(format!("set {} to {state}", plural(total, "finding")))
+    ctx.out.line(applied.describe(|findings| format!("set {findings} to {state}")))
 }
 
 async fn note(text: &str, ids: &[String], ctx: &mut Context) -> Result<()> {
     check_note("the note", text)?;
-    let total = apply(TriageUpdate { note: Some(text), ..TriageUpdate::default() }, ids, &ctx.cluster).await?;
+    let applied = apply(TriageUpdate { note: Some(text), ..TriageUpdate::default() }, ids, &ctx.cluster).await?;
     if ctx.out.is_json() {
-        return ctx.out.value(&json!({ "note": text, "findings": total }));
+        return ctx.out.value(&json!({ "note": text, "findings": applied.total }));
     }
-    ctx.out.line(format!("set the note of {}", plural(total, "finding")))
+    ctx.out.line(applied.describe(|findings| format!("set the note of {findings}")))
 }
 
 fn check_note(name: &str, note: &str) -> Result<()> {
@@ -209,29 +210,47 @@ async fn assign(user: Option<&str>, ids: &[String], ctx: &mut Context) -> Result
         return Err(UsageError("the name is empty; to remove an assignee, use `dragnet triage unassign`".into()).into());
     }
     let update = TriageUpdate { assignee: Some(user.unwrap_or_default()), ..TriageUpdate::default() };
-    let total = apply(update, ids, &ctx.cluster).await?;
+    let applied = apply(update, ids, &ctx.cluster).await?;
     if ctx.out.is_json() {
-        return ctx.out.value(&json!({ "assignee": user, "findings": total }));
+        return ctx.out.value(&json!({ "assignee": user, "findings": applied.total }));
     }
-    let findings = plural(total, "finding");
-    ctx.out.line(match user {
+    ctx.out.line(applied.describe(|findings| match user {
         Some(user) => format!("assigned {findings} to {}", one_line(user)),
         None => format!("unassigned {findings}"),
-    })
+    }))
+}
+
+/// The numbers of IDs for which a change was stored.
+#[derive(Clone, Copy, Debug)]
+struct Applied {
+    total: u64,
+    /// Number of those IDs that are known to name no current finding.
+    unknown: u64,
+}
+
+impl Applied {
+    /// Describes the change. `headline` gets the number of findings that exist, as in `2 findings`.
+    fn describe(self, headline: impl FnOnce(&str) -> String) -> String {
+        let line = headline(&plural(self.total - self.unknown, "finding"));
+        match self.unknown {
+            0 => line,
+            unknown => format!("{line}; the change is saved for {}", plural(unknown, "unknown ID")),
+        }
+    }
 }
 
 /// Changes the findings that the arguments name, and returns their number. An unknown ID causes only a warning,
 /// because its finding may return.
-async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster) -> Result<u64> {
+async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster) -> Result<Applied> {
     let findings = collect_ids(arguments).await?;
     // Check first, because closing a kept finding ends it.
-    let message = check_ids(&findings, cluster).await;
+    let (unknown, message) = check_ids(&findings, cluster).await;
     change(&findings, update, cluster).await?;
     message.into_iter().for_each(notify);
     if update.state.is_some_and(|state| !state.is_open()) {
         check_closed(&findings, cluster).await.into_iter().for_each(notify);
     }
-    Ok(findings.len() as u64)
+    Ok(Applied { total: findings.len() as u64, unknown })
 }
 
 /// Returns a message unless closing these findings is known to have closed their latest versions.
@@ -249,11 +268,17 @@ async fn check_closed(ids: &[FindingId], cluster: &Cluster) -> Option<String> {
     }
 }
 
-/// Returns a message unless all IDs are known to name findings.
-async fn check_ids(ids: &[FindingId], cluster: &Cluster) -> Option<String> {
+/// Returns the number of IDs that are known to name no finding, and a message unless all are known to name one.
+async fn check_ids(ids: &[FindingId], cluster: &Cluster) -> (u64, Option<String>) {
     match unknown_ids(cluster, ids).await {
-        Ok(unknown) => unknown_ids_warning(&unknown).map(|warning| format!("warning: {warning}")),
-        Err(error) => Some(format!("note: did not check that the findings exist: {}", one_line(&error_chain(&error)))),
+        Ok(unknown) => {
+            let message = unknown_ids_warning(&unknown).map(|warning| format!("warning: {warning}"));
+            (unknown.len() as u64, message)
+        }
+        Err(error) => {
+            let cause = one_line(&error_chain(&error));
+            (0, Some(format!("note: did not check that the findings exist: {cause}")))
+        }
     }
 }
 

@@ -66,3 +66,25 @@ fn closing_a_finding_whose_corpus_was_removed_still_describes_it() {
     let expected = [json!([id, "needle", "resolved", 2]), json!([unknown, null, "resolved", 3])];
     assert_eq!(facts(&receiver.alerts("/tickets")), expected);
 }
+
+#[test]
+fn summary_counts_only_findings_and_copies_that_exist() {
+    let fixture = Fixture::start();
+    fixture.push("words", &[NEEDLE]);
+    fixture.add_files("first", 1, "needle");
+    fixture.wait_scanned(1);
+    let id = fixture.finding_ids("").pop_first().unwrap();
+    let unknown = "01".repeat(16);
+
+    let (output, notes) = fixture.streams(&format!("triage set resolved {unknown}"), 0);
+    assert_eq!(output, "set 0 findings to resolved; the change is saved for 1 unknown ID\n");
+    assert!(notes.contains(&format!("warning: there is no finding {unknown}")), "{notes}");
+    let note = format!("triage note seen {id} {unknown}");
+    assert_eq!(fixture.ok(&note), "set the note of 1 finding; the change is saved for 1 unknown ID\n");
+    assert_eq!(fixture.objects(&note)[0]["findings"], 2);
+
+    let output = fixture.ok(&format!("triage set false_positive {id} --all-copies"));
+    assert_eq!(output.lines().next(), Some("set 1 finding to false_positive"));
+    let output = fixture.ok(&format!("triage set false_positive {unknown} --all-copies"));
+    assert_eq!(output, "set 0 findings to false_positive; the change is saved for 1 unknown ID\n");
+}

@@ -99,12 +99,12 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
         ("approval add s3://dragnet/shared", "is approved"),
         ("approval list", "s3://dragnet/shared"),
         ("approval revoke s3://dragnet/shared", "revoked the approval"),
-        ("triage set resolved 0123456789abcdef0123456789abcdef --note checked", "set 1 finding to resolved"),
-        ("triage assign ada 0123456789abcdef0123456789abcdef", "assigned 1 finding to ada"),
-        ("triage unassign 0123456789abcdef0123456789abcdef", "unassigned 1 finding"),
+        ("triage set resolved 0123456789abcdef0123456789abcdef --note checked", "set 0 findings to resolved"),
+        ("triage assign ada 0123456789abcdef0123456789abcdef", "assigned 0 findings to ada"),
+        ("triage unassign 0123456789abcdef0123456789abcdef", "unassigned 0 findings"),
         ("triage history 0123456789abcdef0123456789abcdef", "ada"),
         ("triage list", "checked"),
-        ("triage note rechecked 0123456789abcdef0123456789abcdef", "set the note of 1 finding"),
+        ("triage note rechecked 0123456789abcdef0123456789abcdef", "saved for 1 unknown ID"),
         ("triage prune", "removed the triage of 1 finding"),
     ] {
         user.expect_output(line, expected)?;

@@ -3,10 +3,11 @@
 //! One ruleset serves all bad sets of a tenant, because they set the same variable. It is an ordinary ruleset, which
 //! users may edit, pause or retire. Only a new declaration changes it, and only while it has its original rule.
 
-use scheduling::{AuditAction, Command, Priority, Ruleset, RulesetState, State};
+use scheduling::{AuditAction, Command, PolicyChange, PolicyCommand, Priority, Ruleset, RulesetState, State};
 use tonic::Status;
 use types::{
     CorpusKey, CorpusSelection, CorpusSpec, DatasetRole, Digest, Name, RulesetArtifact, RulesetKey, RulesetSource,
+    Severity,
 };
 
 use crate::{leader::FollowUp, node::Node};
@@ -16,6 +17,8 @@ const NAME: &str = "known-bad";
 const RULE: &str = "rule listed { condition: known_bad }\n";
 /// The author of the ruleset's versions. It is never the caller, because the operator manages its own rulesets.
 const AUTHOR: &str = "dragnet";
+/// The default severity of a new ruleset. Hash lists and reports give their findings the same.
+const SEVERITY: Severity = Severity::High;
 
 /// Returns whether `after` declares a set bad that `before` did not.
 pub(super) fn is_declared(before: Option<&CorpusSpec>, after: &CorpusSpec) -> bool {
@@ -33,12 +36,34 @@ pub(super) async fn follow_ups(node: &Node, corpus: &CorpusKey, cause: &AuditAct
     let artifact = node.artifacts.store(&key, artifact).await?;
     let action = AuditAction::new(cause.caller.clone(), "Scan/PutRuleset").about(&key.tenant, &key.name);
     let action = Some(action.with_digest(artifact.digest()));
-    let mut follow_ups = vec![FollowUp { command: push(key.clone(), existing, corpus, &artifact), action }];
+    let mut follow_ups = Vec::new();
+    // The severity comes first, so that the first alerts have it.
+    if existing.is_none() && !has_default_severity(&state, &key) {
+        follow_ups.push(set_default_severity(&key, cause));
+    }
+    follow_ups.push(FollowUp { command: push(key.clone(), existing, corpus, &artifact), action });
     // A push also activates the ruleset, which would resume its hunts in other corpora.
     if existing.is_some_and(|ruleset| ruleset.state == RulesetState::Paused) {
         follow_ups.push(Command::SetRulesetState { key, state: RulesetState::Paused }.into());
     }
     Ok(follow_ups)
+}
+
+/// Returns whether the ruleset has a default severity, which users can set before it exists.
+fn has_default_severity(state: &State, key: &RulesetKey) -> bool {
+    state.policy(&key.tenant).is_some_and(|policy| policy.default_severities.contains_key(&key.name))
+}
+
+/// Returns the command that gives the ruleset [`SEVERITY`], which users may change or clear.
+///
+/// It needs no check of the log format, because declaring a set bad needs a later one.
+fn set_default_severity(key: &RulesetKey, cause: &AuditAction) -> FollowUp {
+    const { assert!(scheduling::DEFAULT_SEVERITY_FORMAT <= scheduling::KNOWN_BAD_FORMAT) };
+    let RulesetKey { tenant, name } = key;
+    let change = PolicyChange::SetDefaultSeverity { ruleset: name.clone(), severity: Some(SEVERITY), managed: false };
+    let command = Command::Policy(PolicyCommand { tenant: tenant.clone(), user: AUTHOR.to_owned(), change });
+    let action = AuditAction::new(cause.caller.clone(), "Policy/SetDefaultSeverity").about(tenant, name);
+    FollowUp { command, action: Some(action) }
 }
 
 fn artifact() -> RulesetArtifact {

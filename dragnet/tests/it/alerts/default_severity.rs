@@ -92,3 +92,16 @@ fn feed_and_destination_name_unrouted_rules_and_the_remedy() {
     fixture.fails(&format!("{add} --default-severity low --interval 1ms"), "poll interval");
     assert_eq!(fixture.objects("rules default-severity words")[0]["default_severity"], "critical");
 }
+
+#[test]
+fn new_known_bad_ruleset_is_high_and_a_users_setting_stays() {
+    let fixture = Fixture::start();
+    let default = || fixture.objects("rules default-severity known-bad")[0]["default_severity"].clone();
+    fixture.ok("corpus set files --dataset malware:bad");
+    assert_eq!(default(), "high");
+
+    fixture.ok("rules default-severity known-bad none");
+    fixture.cluster.write_dir("other", &[]);
+    fixture.ok("corpus add other other --dataset malware:bad");
+    assert!(default().is_null());
+}

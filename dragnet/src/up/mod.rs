@@ -400,12 +400,7 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, metrics: Socke
     out.line(format!("metrics at {metrics}/metrics"))?;
     out.line(format!("data {}, logs {}\n", layout.root().display(), layout.logs().display()))?;
     if kv.servers() > 0 {
-        let servers = plural(kv.servers().into(), "key-value server");
-        out.line(format!(
-            "datasets {}, on {servers} at {}: use them with `dragnet corpus add .. --dataset`\n",
-            dataset_names(kv).join(", "),
-            kv.client_addresses().join(", ")
-        ))?;
+        out.line(describe_datasets(&dataset_names(kv), &kv.client_addresses()))?;
     }
     if let Some(web) = web {
         web.print(layout, out)?;
@@ -416,6 +411,16 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, metrics: Socke
         out.line(format!("  {hint}"))?;
     }
     out.line("\nCtrl-C stops it. The next `dragnet up` continues with the same data.")
+}
+
+/// Describes the served datasets and how to use them. `addresses` has one item for each key-value server.
+fn describe_datasets(names: &[String], addresses: &[String]) -> String {
+    let servers = plural(addresses.len() as u64, "key-value server");
+    format!(
+        "datasets {}, on {servers} at {}: use them with `dragnet corpus set NAME --dataset DATASET`\n",
+        names.join(", "),
+        addresses.join(", ")
+    )
 }
 
 fn dataset_names(kv: &KvConfig) -> Vec<String> {
@@ -461,6 +466,14 @@ mod tests {
         assert!(!hints(&default[..1])[0].starts_with("export"));
         assert!(hints(&["127.0.0.1:7701".to_owned()])[0].starts_with("export DRAGNET_CLUSTER=127.0.0.1:7701"));
         assert_eq!(hints(&["127.0.0.1:760".to_owned()])[0], "export DRAGNET_CLUSTER=127.0.0.1:760");
+    }
+
+    #[test]
+    fn datasets_come_with_the_command_that_uses_them() {
+        let line = describe_datasets(&["malware".to_owned()], &["127.0.0.1:7610".to_owned()]);
+        let expected = "datasets malware, on 1 key-value server at 127.0.0.1:7610: use them with `dragnet corpus set \
+                        NAME --dataset DATASET`\n";
+        assert_eq!(line, expected);
     }
 
     #[test]

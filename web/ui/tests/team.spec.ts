@@ -81,8 +81,9 @@ async function setUp(machine: Machine, ports: Fixtures["ports"], settings: strin
   machine.run(commands(0));
   await expect.poll(() => machine.journal(), { timeout: 60_000 }).toContain("Dragnet is up: 1 orchestrator");
   machine.run(commands(1));
-  machine.write("webshells.yar", repositoryFile("web/ui/tests/rules/webshells.yar"));
-  machine.run("dragnet rules push webshells.yar\ndragnet hunt watch --until-caught-up --timeout 60s");
+  machine.run("mkdir my-rules");
+  machine.write("my-rules/webshells.yar", repositoryFile("web/ui/tests/rules/webshells.yar"));
+  machine.run(commands(2).replace("--until-caught-up", "$& --timeout 60s"));
 }
 
 /** Calls the API from a page, with the page's session or else with a token. A `body` makes it a POST request. */

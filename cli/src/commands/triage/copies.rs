@@ -32,7 +32,7 @@ pub(super) async fn run(state: TriageState, arguments: &[String], note: Option<&
     }
 
     // The plan has its own warning for unknown IDs.
-    let (unknown, _) = check_ids(&selected, &ctx.cluster).await;
+    let unknown = check_ids(&selected, &ctx.cluster).await.unknown;
     let ids = plan.ids(&selected);
     let update = TriageUpdate { state: Some(state), note, ..TriageUpdate::default() };
     Box::pin(change_with(Some(&plan), &ids, update, &ctx.cluster)).await?;

@@ -19,7 +19,7 @@ const MAX_TIMELINES: usize = 16;
 pub(super) async fn run(id: FindingId, with_versions: bool, ctx: &mut Context) -> Result<()> {
     let entries = ctx.cluster.timeline(id).await?;
     if entries.is_empty() {
-        check_ids(&[id], &ctx.cluster).await.into_iter().for_each(notify);
+        check_ids(&[id], &ctx.cluster).await.message.into_iter().for_each(notify);
     }
     if ctx.out.is_json() {
         let mut rows = entries.iter().filter_map(|entry| json_row(id, entry, with_versions));

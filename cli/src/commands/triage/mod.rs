@@ -244,7 +244,7 @@ impl Applied {
 async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster) -> Result<Applied> {
     let findings = collect_ids(arguments).await?;
     // Check first, because closing a kept finding ends it.
-    let (unknown, message) = check_ids(&findings, cluster).await;
+    let IdCheck { unknown, message } = check_ids(&findings, cluster).await;
     change(&findings, update, cluster).await?;
     message.into_iter().for_each(notify);
     if update.state.is_some_and(|state| !state.is_open()) {
@@ -268,16 +268,24 @@ async fn check_closed(ids: &[FindingId], cluster: &Cluster) -> Option<String> {
     }
 }
 
-/// Returns the number of IDs that are known to name no finding, and a message unless all are known to name one.
-async fn check_ids(ids: &[FindingId], cluster: &Cluster) -> (u64, Option<String>) {
+/// The result of [`check_ids`].
+struct IdCheck {
+    /// Number of IDs that are known to name no finding.
+    unknown: u64,
+    /// A warning or a note, unless all IDs are known to name findings.
+    message: Option<String>,
+}
+
+/// Checks that IDs name findings.
+async fn check_ids(ids: &[FindingId], cluster: &Cluster) -> IdCheck {
     match unknown_ids(cluster, ids).await {
         Ok(unknown) => {
             let message = unknown_ids_warning(&unknown).map(|warning| format!("warning: {warning}"));
-            (unknown.len() as u64, message)
+            IdCheck { unknown: unknown.len() as u64, message }
         }
         Err(error) => {
             let cause = one_line(&error_chain(&error));
-            (0, Some(format!("note: did not check that the findings exist: {cause}")))
+            IdCheck { unknown: 0, message: Some(format!("note: did not check that the findings exist: {cause}")) }
         }
     }
 }

@@ -107,7 +107,7 @@ pub(super) async fn run(path: &Path, ctx: &mut Context) -> Result<()> {
         }
     }
     if !reopened.is_empty() {
-        check_ids(&reopened, &ctx.cluster).await.into_iter().for_each(notify);
+        check_ids(&reopened, &ctx.cluster).await.message.into_iter().for_each(notify);
     }
     for warning in plan.warnings() {
         notify(format!("warning: {}", one_line(&warning)));

@@ -80,6 +80,8 @@ struct Totals {
     incomplete: u64,
     /// Number of directories and files that listings could not read.
     not_listed: u64,
+    /// The rulesets of the listed files.
+    rulesets: BTreeSet<String>,
 }
 
 pub(super) async fn list(name: Option<&Name>, corpus: Option<&Name>, ctx: &mut Context) -> Result<()> {
@@ -169,15 +171,19 @@ fn summarize(totals: &Totals, is_complete: bool, out: &mut Out) -> Result<()> {
     if totals.matched_archives > 0 {
         out.line(format!("{} matched but not fully scanned", plural(totals.matched_archives, "archive")))?;
     }
-    match totals.matched {
-        0 => Ok(()),
-        files => out.line(format!("{} on which some rules matched and others failed", plural(files, "file"))),
+    if totals.matched > 0 {
+        out.line(format!("{} on which some rules matched and others failed", plural(totals.matched, "file")))?;
     }
+    if totals.rulesets.len() > 1 {
+        notify("note: a file is listed and counted once for each ruleset");
+    }
+    Ok(())
 }
 
 /// Prints the files of one segment.
 fn print_segment(details: &v1::ReadExceptionsResponse, totals: &mut Totals, out: &mut Out) -> Result<()> {
     for file in exceptions::files(details)? {
+        totals.rulesets.insert(file.ruleset.to_owned());
         match file.exception {
             Some(_) => totals.excepted += 1,
             None if file.archive_problems.is_empty() => totals.matched += 1,

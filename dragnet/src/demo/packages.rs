@@ -16,7 +16,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow};
 use cli::render::{bytes, count};
-use md5::{Digest as _, Md5};
+use md5::Md5;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 

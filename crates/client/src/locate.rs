@@ -103,7 +103,7 @@ pub async fn read_first<Label, T, Fut: Future<Output = Result<T>>>(
             Err(error) => return Err(error),
         }
     }
-    Err(errors.into_iter().next().unwrap_or_else(|| Error::NoSuchFile("no stored file has this content".to_owned())))
+    Err(errors.into_iter().next().unwrap_or_else(|| Error::NoSuchFile("no file has this content".to_owned())))
 }
 
 #[cfg(test)]

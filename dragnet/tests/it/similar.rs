@@ -218,7 +218,7 @@ fn file_without_a_recorded_hash_is_named_by_its_place() {
     let result = similar(cluster, &[&at("sample")]);
     assert_eq!((&result["verdict"], &result["contents"][1]["sha256"]), (&json!("seen"), &json!(sha256(&member))));
     let failure = |file: &str| stderr(&cluster.run(&["file", "similar", file]));
-    assert!(failure(&at("sampl")).contains("no stored file has the path"));
+    assert!(failure(&at("sampl")).contains("no file has the path"));
     assert!(failure(&at("packed.zip")).contains("no longer has the requested SHA-256"));
     assert!(failure(&hash[..12]).contains("this has 12 digits"));
 

@@ -105,7 +105,7 @@ test("from a PDF report to hosts, related files and an alert", async ({
     const notes = page.getByRole("group", { name: "Notes", exact: true });
     await expect(notes).toBeHidden();
     await page.getByText("Notes on this answer").click();
-    await expect(notes).toContainText("Text search: 11 stored files");
+    await expect(notes).toContainText("Text search: 11 files");
     await expect(notes).toContainText("Excluded, deleted or replaced files were not searched for text");
     await checkAccessibility();
   });
@@ -377,7 +377,7 @@ test("a dropped list of thousands of hashes is shown in steps and can be filtere
   await page.getByLabel("Include the 1 matching indicator").click();
   await button(page, "Check 4,999 indicators").click();
   await expect(answer(page)).toContainText("Not seen: 0 of 4,999 indicators found", { timeout: 60_000 });
-  await expect(answer(page)).toContainText("Checked 1 corpus with 3 stored files");
+  await expect(answer(page)).toContainText("Checked 1 corpus with 3 files");
   await button(page, "Show more (4,899 left)").click();
   await expect(rows(page, "Indicators")).toHaveCount(200);
   await button(page, "Delete").click();

@@ -32,7 +32,7 @@ impl KnownPlace {
     pub async fn at_path(cluster: &Cluster, sha256: Digest, path: &str) -> client::Result<Self> {
         let report = cluster.look_up_path(path, false, &LookUpOptions::default()).await?;
         let Some(place) = report.places.iter().find(|place| place.path == path && !place.gone) else {
-            let headline = format!("no stored file has the path {path}");
+            let headline = format!("no file has the path {path}");
             return Err(Error::NoSuchFile(report.gaps.summarize(headline, None)));
         };
         let file = locate::stored_file(&place.corpus, &place.path, place.file_sha256.unwrap_or(sha256));

@@ -133,7 +133,7 @@ impl Cluster {
         Box::pin(async move {
             let (place, gaps) = Box::pin(self.find_file(corpus, path)).await?;
             place.ok_or_else(|| {
-                let headline = format!("corpus {corpus} has no stored file at this path");
+                let headline = format!("corpus {corpus} has no file at this path");
                 absence_error(gaps.summarize(headline, None), &gaps, None)
             })
         })

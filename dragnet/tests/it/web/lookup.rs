@@ -161,7 +161,7 @@ fn unhashed_files_open_by_path(setup: &Setup) {
     let place = analyst.get(&format!("{T}/lookup/file{}", at("clean.txt"))).ok();
     assert_eq!(pick(&place, &["/size", "/sha256", "/gone"]), json!([CLEAN.len(), null, false]));
     let message = analyst.get(&format!("{T}/lookup/file{}", at("clean"))).error(404);
-    assert_eq!(message, "corpus files has no stored file at this path");
+    assert_eq!(message, "corpus files has no file at this path");
     setup.viewer.get(&format!("{T}/lookup/file{}", at("clean.txt"))).error(403);
 
     let fields = ["/size", "/locations/0/path", "/locations/0/member", "/lookup"];

@@ -43,7 +43,7 @@ impl Wanted {
         if hash.is_none() && !is_path {
             let start: String = given.chars().take(80).collect();
             return Err(Status::invalid_argument(format!(
-                "{start:?} names no stored file; give an MD5, SHA-1 or SHA-256, or an absolute path or URL as in findings"
+                "{start:?} names no file in a corpus; give an MD5, SHA-1 or SHA-256, or an absolute path or URL as in findings"
             )));
         }
         Ok(Self { given: given.to_owned(), hash })

@@ -10,7 +10,7 @@ export function draftRule(sha256: string, strings: readonly { text: string; wide
     `rule ${name}`,
     "{",
     "    meta:",
-    '        description = "Strings selected from a stored file"',
+    '        description = "Strings selected from a file"',
     // A destination with a minimum severity would skip a rule that has none. Hash lists have the same level.
     '        severity = "high"',
     `        hash = "${sha256}"`,

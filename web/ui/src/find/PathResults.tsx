@@ -36,7 +36,7 @@ export function PathResults({ text, run, children }: { text: string; run: number
               {totals.places.length > 0 && <PlaceTable label="Paths" places={totals.places} pages={lookup.more} />}
               {totals.places.length === 0 && totals.complete && (
                 <Absence verdict={totals.verdict}>
-                  No path of a stored file or archive member contains this text.
+                  No path of a file or archive member contains this text.
                   {!totals.answer && " To see why a file is missing, enter its whole path or URL."}
                 </Absence>
               )}

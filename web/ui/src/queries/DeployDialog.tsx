@@ -51,7 +51,7 @@ export function DeployDialog({ query, onDeployed, onClose }: DeployDialogProps) 
   });
 
   const hint = into
-    ? `The next version of ${into} gets the query's rules, which run again on the stored files. The query is deleted.`
+    ? `The next version of ${into} gets the query's rules, which run again on the existing files. The query is deleted.`
     : "The ruleset checks every new file. The matches move to the inbox, and the searched files are not read again.";
   const footer = (
     <>

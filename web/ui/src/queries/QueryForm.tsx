@@ -76,7 +76,7 @@ export function QueryForm({ children }: { children: ReactNode }) {
       <div className="row query-intro">
         {children}
         <span className="muted">
-          The rules run once on every stored file, and send no alerts until you deploy them.
+          The rules run once on every existing file, and send no alerts until you deploy them.
         </span>
       </div>
       <section className="rules-editor query-editor" aria-label="Editor">

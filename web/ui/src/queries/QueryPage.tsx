@@ -138,7 +138,7 @@ function Remaining({ query: { name, state, counts, gaps } }: { query: RuleQuery 
   return (
     <>
       <Notice tone="warning" action={action}>
-        The query has ended, and does not cover {files > 0 ? plural(files, "stored file") : "some files"}.
+        The query has ended, and does not cover {files > 0 ? plural(files, "file") : "some files"}.
       </Notice>
       <ErrorNotice error={refresh.error} />
     </>

@@ -81,7 +81,7 @@ function Scope({ answer: { report, gaps } }: { answer: Answer }) {
   const files = corpora?.reduce((sum, { files }) => sum + files, 0) ?? 0;
   return (
     <p>
-      {corpora && `Checked ${plural(corpora.length, "corpus", "corpora")} with ${plural(files, "stored file")}.`}
+      {corpora && `Checked ${plural(corpora.length, "corpus", "corpora")} with ${plural(files, "file")}.`}
       {gaps.length > 0 && " Some files are not covered, as the notes below explain."}
     </p>
   );

@@ -42,7 +42,7 @@ export function describeSearch(progress: ReportProgress): string[] {
   const held = heldReads(progress);
   const running = progress.reads.filter((it) => !held.includes(it) || !it.holds_version);
   if (running.length === 0) return [];
-  const files = plural(progress.total_files, "stored file");
+  const files = plural(progress.total_files, "file");
   return [`Text search: ${files}. Estimated reads: ${running.map(describeEstimate).join("; ")}.`];
 }
 

@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(first_of(&["a/gone", "a/suspended", "a/here", "b/here"]).await, "b/here");
         assert_eq!(first_of(&["a/slow", "b/here"]).await, "no response within 1 s");
         assert_eq!(first_of(&["a/gone", "b/gone", "c/gone", "d/gone", "e/gone", "f/here"]).await, "gone from a");
-        assert_eq!(first_of(&[]).await, "no stored file has this content");
+        assert_eq!(first_of(&[]).await, "no file has this content");
     }
 
     #[test]

@@ -15,8 +15,8 @@ use std::{
 use futures::future::join_all;
 use protocol::v1;
 use scheduling::{
-    ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, LIFECYCLE_FORMAT, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT,
-    REUSED_FILES_FORMAT, SCALE_FORMAT, State, UNCHANGED_FORMAT, YARA_X_FORMAT,
+    ARCHIVES_FORMAT, BUCKET_READS_FORMAT, CATCH_UP_FORMAT, IDENTITIES_FORMAT, LIFECYCLE_FORMAT, NEWEST_FORMAT,
+    PARTLY_SCANNED_FORMAT, REUSED_FILES_FORMAT, SCALE_FORMAT, State, UNCHANGED_FORMAT, YARA_X_FORMAT,
 };
 use tokio::time::timeout;
 use tonic::Status;
@@ -159,12 +159,25 @@ impl LogVersions {
     /// Fails with a retryable error if the answer depends on a member that does not respond. A guess would stay in the
     /// corpus's settings, and hide the members of its archives.
     pub(crate) async fn supports_archives(&self) -> Result<bool, Status> {
-        match self.find_unready(ARCHIVES_FORMAT, OPTIONAL_FORMAT_TIMEOUT).await? {
+        let advice = "try again when it responds, remove it, or add the corpus with archives off";
+        self.supports_for_certain(ARCHIVES_FORMAT, "turn archives on", advice).await
+    }
+
+    /// Like [`Self::supports_archives`], for a new destination that starts at an earlier time. A guess would lose the
+    /// alerts since then, because an existing destination ignores the time.
+    pub(crate) async fn supports_catch_up(&self) -> Result<bool, Status> {
+        let advice = "try again when it responds, or remove it";
+        self.supports_for_certain(CATCH_UP_FORMAT, "send earlier alerts to the destination", advice).await
+    }
+
+    /// Returns whether every member can read `format`. Fails with a retryable error if a member does not respond, unless
+    /// another one runs an older release.
+    async fn supports_for_certain(&self, format: u32, action: &str, advice: &str) -> Result<bool, Status> {
+        match self.find_unready(format, OPTIONAL_FORMAT_TIMEOUT).await? {
             None => Ok(true),
             Some((Some(_), _)) => Ok(false),
             Some((None, Member { id, address, .. })) => Err(protocol::client::failing(format!(
-                "cannot turn archives on: member {id} at {address} does not respond and may run an older release; try \
-                 again when it responds, remove it, or add the corpus with archives off"
+                "cannot {action}: member {id} at {address} does not respond and may run an older release; {advice}"
             ))),
         }
     }

@@ -11,6 +11,7 @@ mod backups;
 mod batch;
 mod blocked_log;
 mod bootstrap;
+mod catch_up;
 mod cell;
 mod cell_checks;
 mod cell_moves;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use admission::Caller;
 use protocol::v1::{self, alerts_server};
-use scheduling::{AlertCommand, AuditAction, CATCH_UP_FORMAT, Command, Corpus, Destination, Event, Rejection};
+use scheduling::{AlertCommand, AuditAction, Command, Corpus, Destination, Event, Rejection};
 use tonic::{Request, Response, Status};
 use types::{DestinationKey, DestinationSpec, Timestamp};
 
@@ -61,7 +61,7 @@ impl alerts_server::Alerts for Service {
             tags::check(&self.0, &key, &spec, (approve || keeps_approval) && binding.refusal.is_none()).await?;
         }
         let has_applied_since =
-            since_ms.is_some() && stored.is_none() && self.0.proposer.can_propose(CATCH_UP_FORMAT).await;
+            since_ms.is_some() && stored.is_none() && self.0.log_versions.supports_catch_up().await?;
         if changed {
             let since = if has_applied_since { since_ms.map(Timestamp) } else { None };
             let command = AlertCommand::Put { key: key.clone(), spec: Box::new(spec), by, approve, since };

@@ -6,7 +6,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use types::{Name, RulesetKey, SegmentOrdinal, Timestamp};
 
-use crate::{State, quiet::Horizon};
+use crate::{DeletedCorpus, State, quiet::Horizon};
 
 /// The files that were stored and hashed when a user last added or refreshed a report.
 ///
@@ -62,6 +62,13 @@ impl State {
             let segments = corpus.live() - corpus.identities.containing(corpus.spec.identity_level());
             if !segments.is_empty() {
                 unhashed.insert(corpus.key.name.clone(), UnhashedSegments { segments, next: corpus.next_ordinal() });
+            }
+        }
+        // No look-up reaches a deleted corpus. It may return in place of a live one that has its name.
+        for corpus in self.deleted_corpora().map(DeletedCorpus::corpus) {
+            if corpus.key.tenant == key.tenant && ruleset.corpora.contains(&corpus.key.name) {
+                let all = UnhashedSegments { segments: RoaringBitmap::new(), next: SegmentOrdinal(0) };
+                unhashed.insert(corpus.key.name.clone(), all);
             }
         }
         Some(ReportAnswer { at: self.now(), unhashed, has_alerted: false })

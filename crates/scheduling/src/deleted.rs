@@ -36,6 +36,9 @@ pub struct DeletedCorpus {
     /// The silent rulesets that have begun to alert since the deletion. Their results alert when the corpus returns.
     /// With a horizon, only later files do.
     pub(crate) due_alerts: BTreeMap<Name, Option<Horizon>>,
+    /// The destinations that were added since the deletion with an earlier start, and that start. They receive the
+    /// findings since then when the corpus returns.
+    pub(crate) due_catch_ups: BTreeMap<Name, Timestamp>,
     pub(crate) deleted_at: Timestamp,
     pub(crate) keep_ms: u64,
 }

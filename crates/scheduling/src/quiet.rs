@@ -63,6 +63,9 @@ pub struct QuietVersions {
     in_effect: BTreeMap<RulesetVersion, Arc<QuietVersion>>,
     /// The latest quiet version, even if it is no longer in effect.
     latest: Option<RulesetVersion>,
+    /// The latest quiet version that is no longer in effect.
+    #[serde(default)]
+    forgotten: Option<RulesetVersion>,
 }
 
 /// The changes that a version makes to the rules of earlier quiet versions.
@@ -194,6 +197,15 @@ impl QuietVersions {
         self.latest
     }
 
+    /// Returns the latest quiet version that is no longer in effect, and whose rules are therefore unknown.
+    pub(crate) const fn forgotten(&self) -> Option<RulesetVersion> {
+        self.forgotten
+    }
+
+    pub(crate) fn is_in_effect(&self, number: RulesetVersion) -> bool {
+        self.in_effect.contains_key(&number)
+    }
+
     /// Returns whether a rule is one of a quietly deployed query's.
     pub fn has_query_rule(&self, rule: &str) -> bool {
         let rule = RuleHash::of(rule);
@@ -282,7 +294,8 @@ impl QuietVersions {
         while self.in_effect.len() > MAX_QUIET_VERSIONS
             || (self.in_effect.len() > 1 && self.count_rules() > MAX_QUIET_RULES)
         {
-            self.in_effect.pop_first();
+            let oldest = self.in_effect.pop_first().map(|(oldest, _)| oldest);
+            self.forgotten = self.forgotten.max(oldest);
         }
     }
 
@@ -291,7 +304,9 @@ impl QuietVersions {
     }
 
     pub fn remove(&mut self, number: RulesetVersion) {
-        self.in_effect.remove(&number);
+        if self.in_effect.remove(&number).is_some() {
+            self.forgotten = self.forgotten.max(Some(number));
+        }
     }
 
     /// Records what the later version `version` did to the rules.

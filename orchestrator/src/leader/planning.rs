@@ -34,6 +34,8 @@ pub(super) struct Planning {
     replan: bool,
     is_lifecycle_proposed: bool,
     are_effects_proposed: bool,
+    /// Whether [`Self::enable_verdict_times`] has returned its command.
+    are_verdict_times_proposed: bool,
     /// Whether all rulesets are known to skip their disabled rules. Only an imported or resumed tenant can change that.
     skips_disabled_rules: bool,
     /// The rulesets whose scans have started since the last check for disabled rules.
@@ -56,6 +58,7 @@ impl Planning {
             replan: true,
             is_lifecycle_proposed: false,
             are_effects_proposed: false,
+            are_verdict_times_proposed: false,
             skips_disabled_rules: false,
             scanned: BTreeSet::new(),
             advance_look_ups: None,
@@ -191,6 +194,19 @@ impl Planning {
             && !self.identities.is_empty()
             && self.is_readable(state, &command);
         self.are_effects_proposed |= is_due;
+        is_due.then_some(command)
+    }
+
+    /// Like [`Self::enable_effects`], for the command that starts to record when verdicts change. It is due once a
+    /// corpus is gated, because a destination may later ask for the verdicts since any time.
+    pub(super) fn enable_verdict_times(&mut self, state: &State) -> Option<Command> {
+        let command = Command::EnableFormat(scheduling::CATCH_UP_FORMAT);
+        // The formats up to that of effects wait for a worker that supports them, so this must not skip them.
+        let is_due = (scheduling::EFFECTS_FORMAT..scheduling::CATCH_UP_FORMAT).contains(&state.format())
+            && !self.are_verdict_times_proposed
+            && self.is_readable(state, &command)
+            && state.corpora().any(|(_, corpus)| corpus.spec.is_gated());
+        self.are_verdict_times_proposed |= is_due;
         is_due.then_some(command)
     }
 
@@ -600,6 +616,24 @@ mod tests {
         for (supported, expected) in [(13, None), (14, Some(Command::EnableLifecycle)), (14, None)] {
             format.set(supported);
             assert_eq!(planning.enable_lifecycle(&state), expected);
+        }
+    }
+
+    #[test]
+    fn gated_corpus_enables_the_times_of_verdicts_once_when_every_member_reads_them() {
+        let mut state = state_with(&[("default", 1)]);
+        crate::testing::fixtures::commit(&mut state, 100, Command::EnableFormat15);
+        let format = Arc::<NegotiatedVersion>::default();
+        let mut planning = Planning::new(&state, Arc::clone(&format));
+        format.set(16);
+        assert_eq!(planning.enable_verdict_times(&state), None, "no corpus is gated");
+
+        let mut corpus = state.corpus(CorpusId(1)).unwrap().clone();
+        corpus.spec.gating_rulesets.extend([corpus.key.name.clone()]);
+        crate::testing::fixtures::commit(&mut state, 101, Command::PutCorpus { key: corpus.key, spec: corpus.spec });
+        for (supported, expected) in [(15, None), (16, Some(Command::EnableFormat(16))), (16, None)] {
+            format.set(supported);
+            assert_eq!(planning.enable_verdict_times(&state), expected);
         }
     }
 

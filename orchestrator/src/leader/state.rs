@@ -537,6 +537,9 @@ impl LeaderState {
         if let Some(command) = view.read(|state| self.planning.enable_effects(state)) {
             batch.push(command, Origin::Driver);
         }
+        if let Some(command) = view.read(|state| self.planning.enable_verdict_times(state)) {
+            batch.push(command, Origin::Driver);
+        }
         if let Some(command) = view.read(|state| self.planning.enable_large_merges(state)) {
             batch.push(command, Origin::Driver);
         }

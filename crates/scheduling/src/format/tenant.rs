@@ -68,6 +68,7 @@ fn corpus_format(TenantCorpus { corpus, hunts, .. }: &TenantCorpus) -> u32 {
         (!corpus.gone_times.is_empty(), HOSTS_FORMAT),
         (corpus.discovery.tracks_first_listing(), LIVE_LANE_FORMAT),
         (corpus.verdicts.needs_gates_format(), GATES_FORMAT),
+        (corpus.verdicts.has_change_times(), CATCH_UP_FORMAT),
         (!corpus.entries.is_empty(), LIFECYCLE_FORMAT),
         (corpus.datasets.is_tracked(), DATASETS_FORMAT),
         (corpus.gaps != Gaps::default(), GAPS_FORMAT),

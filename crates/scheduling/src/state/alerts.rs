@@ -68,6 +68,7 @@ impl State {
                     self.alerts.remove(&key.tenant);
                 }
                 self.forget_dropped_replacements(&key);
+                self.cancel_catch_up(&key);
                 self.drop_verdict_queues(&key);
             }
             AlertCommand::Approve { key, origin, by } => {

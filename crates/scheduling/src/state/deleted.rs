@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use types::{CorpusId, CorpusKey, Digest, Name, RulesetId, RulesetKey, Tenant};
+use types::{CorpusId, CorpusKey, DestinationKey, Digest, Name, RulesetId, RulesetKey, Tenant};
 
 use super::State;
 use crate::{
@@ -84,6 +84,7 @@ impl State {
                 approval: own_approval.map(|(_, approval)| approval.clone()),
                 alert_history: alert_history.unwrap_or_default(),
                 due_alerts: BTreeMap::new(),
+                due_catch_ups: BTreeMap::new(),
                 deleted_at: self.now,
                 keep_ms,
             };
@@ -120,7 +121,7 @@ impl State {
     /// results are kept. Returns whether they were.
     pub(super) fn bring_back(&mut self, id: CorpusId, key: &CorpusKey, url: &str) -> bool {
         let Some(deleted) = self.deleted.remove(&(key.clone(), url.to_owned())) else { return false };
-        let DeletedCorpus { stored, approval, alert_history, due_alerts, deleted_at: _, keep_ms: _ } =
+        let DeletedCorpus { stored, approval, alert_history, due_alerts, due_catch_ups, deleted_at: _, keep_ms: _ } =
             Arc::unwrap_or_clone(deleted);
         self.corpus_ids.insert(key.clone(), id);
         self.corpora.insert(id, Arc::new(stored.corpus));
@@ -137,6 +138,13 @@ impl State {
         }
         if let Some(alerts) = self.alerts.get_mut(&key.tenant) {
             Arc::make_mut(alerts).insert_history_of_corpus(&key.name, alert_history);
+        }
+        for (name, since) in due_catch_ups {
+            let destination = DestinationKey { tenant: key.tenant.clone(), name };
+            let mut entries = self.replay_entries(&destination);
+            // The rulesets in `due_alerts` were silent, and alert for all destinations below.
+            entries.retain(|entry| entry.corpus == key.name && !due_alerts.contains_key(&entry.ruleset));
+            self.queue_entries_since(&key.tenant, entries, since);
         }
         for (name, horizon) in due_alerts {
             if let Some(ruleset) = self.ruleset_named(&key.tenant, &name) {

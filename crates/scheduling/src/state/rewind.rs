@@ -30,6 +30,7 @@ impl State {
                 clamp(&mut horizon.at);
                 clamp(&mut horizon.first_listing_at);
             }
+            deleted.due_catch_ups.values_mut().for_each(clamp);
             deleted.stored.corpus.visit_times(&clamp);
             for hunt in deleted.stored.hunts.values_mut() {
                 hunt.ended_at.iter_mut().for_each(clamp);

@@ -6,7 +6,8 @@ use types::{CorpusId, DestinationKey, Name, RulesetKey, RulesetVersion};
 
 use super::{State, selects};
 use crate::{
-    Corpus, FileRelease, GATES_FORMAT, Gate, GatingHunt, Rejection, RulesetState, Stamp, VerdictCommand, VerdictQueue,
+    CATCH_UP_FORMAT, Corpus, FileRelease, GATES_FORMAT, Gate, GatingHunt, Rejection, RulesetState, Stamp,
+    VerdictCommand, VerdictQueue,
 };
 
 impl State {
@@ -101,7 +102,7 @@ impl State {
                     let all = alerts.iter().flat_map(|alerts| alerts.destinations());
                     let receivers = all.filter(|(_, it)| it.spec.selects_verdicts_of(&corpus.key.name));
                     let receivers: Vec<_> = receivers.map(|(name, _)| name.clone()).collect();
-                    corpus.decide(segments, &receivers, sequence, self.now);
+                    corpus.decide(segments, &receivers, sequence, self.now, self.format >= CATCH_UP_FORMAT);
                 }
             }
             VerdictCommand::Delivered { destination, handled } => {

@@ -4,7 +4,7 @@
 //! Gate ─► the leader reads the findings ─► Decide ─► Verdicts ─► VerdictQueue ─► the leader sends ─► Delivered
 //! ```
 //!
-//! A segment whose files are all clean costs one bit. `docs/design/verdicts.md` describes the guarantees.
+//! A segment whose files are all clean costs one bit and one time. `docs/design/verdicts.md` describes the guarantees.
 
 mod command;
 mod datasets;
@@ -55,6 +55,9 @@ pub struct Verdicts {
     /// The last change of each of the corpus's datasets. Added in log format 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) datasets: BTreeMap<Name, DatasetRecord>,
+    /// The time at which a verdict last changed in each decided segment. Added in log format 16.
+    #[serde(default, skip_serializing_if = "PagedMap::is_empty")]
+    changed_at: PagedMap<SegmentOrdinal, Timestamp>,
 }
 
 impl Verdicts {
@@ -75,11 +78,17 @@ impl Verdicts {
             || self.queues.values().any(VerdictQueue::is_replayed)
     }
 
+    /// Returns whether storing the verdicts requires [`CATCH_UP_FORMAT`](crate::CATCH_UP_FORMAT).
+    pub(crate) fn has_change_times(&self) -> bool {
+        !self.changed_at.is_empty()
+    }
+
     /// Returns every stored time.
     pub(crate) fn times(&mut self) -> impl Iterator<Item = &mut Timestamp> {
         let releases = Arc::make_mut(&mut self.releases).values_mut().map(|release| &mut release.at);
         let datasets = self.datasets.values_mut().map(|record| &mut record.changed_at);
-        self.queues.values_mut().flat_map(VerdictQueue::times).chain(releases).chain(datasets)
+        let queued = self.queues.values_mut().flat_map(VerdictQueue::times);
+        queued.chain(releases).chain(datasets).chain(self.changed_at.values_mut())
     }
 
     fn set(&mut self, segment: SegmentOrdinal, verdicts: SegmentVerdicts) {
@@ -96,6 +105,7 @@ impl Verdicts {
         if self.decided.contains(segment.0) {
             Arc::make_mut(&mut self.decided).remove(segment.0);
             self.blocked.remove(segment);
+            self.changed_at.remove(segment);
             self.queues.values_mut().for_each(|queue| queue.forget(segment));
         }
     }
@@ -118,12 +128,14 @@ impl Corpus {
     }
 
     /// Records new verdicts, and queues the changed ones for `receivers`. Skips segments that are not live.
+    /// `is_timed` is whether the log format can store the time of a change.
     pub(crate) fn decide(
         &mut self,
         segments: Vec<(SegmentOrdinal, SegmentVerdicts)>,
         receivers: &[Name],
         sequence: u64,
         at: Timestamp,
+        is_timed: bool,
     ) {
         self.verdicts.sequence = sequence;
         for (segment, verdicts) in segments {
@@ -140,17 +152,32 @@ impl Corpus {
                 self.verdicts.queues.entry(name.clone()).or_default().push(segment, queued, is_bulk);
             }
             self.verdicts.set(segment, verdicts);
+            if is_timed && !files.is_empty() {
+                self.verdicts.changed_at.insert(segment, at);
+            }
         }
     }
 
     /// Returns the files that are neither pending nor gone, by segment.
     pub fn files_with_verdicts(&self) -> impl Iterator<Item = (SegmentOrdinal, RoaringBitmap)> {
-        self.verdicts.decided.iter().map(SegmentOrdinal).map(|segment| {
-            let gone = self.gone_bitmap(segment).cloned().unwrap_or_default();
-            let mut files = self.files_of(segment) - self.verdicts_of(segment).pending - gone;
-            files.optimize();
-            (segment, files)
-        })
+        self.verdicts.decided.iter().map(SegmentOrdinal).map(|segment| (segment, self.decided_files(segment)))
+    }
+
+    fn decided_files(&self, segment: SegmentOrdinal) -> RoaringBitmap {
+        let gone = self.gone_bitmap(segment).cloned().unwrap_or_default();
+        let mut files = self.files_of(segment) - self.verdicts_of(segment).pending - gone;
+        files.optimize();
+        files
+    }
+
+    /// Queues the verdicts of the segments in which one has changed at or after `since`.
+    pub(crate) fn replay_verdicts_since(&mut self, destination: &Name, since: Timestamp, sequence: u64, at: Timestamp) {
+        let changed = self.verdicts.changed_at.iter().filter(|(_, changed_at)| **changed_at >= since);
+        for segment in Vec::from_iter(changed.map(|(segment, _)| segment)) {
+            let files = self.decided_files(segment);
+            let queued = QueuedVerdicts { sequence, at, cause: VerdictCause::Replay, files };
+            self.verdicts.queues.entry(destination.clone()).or_default().push(segment, queued, true);
+        }
     }
 
     /// Queues [all verdicts](Self::files_with_verdicts) for a destination.
@@ -188,17 +215,23 @@ impl Corpus {
             all.released |= renumber(part, &released);
         }
         self.verdicts.set(merged, all);
+        let changed_at = layout.parts().filter_map(|part| self.verdicts.changed_at.get(part.ordinal()).copied()).max();
+        if let Some(at) = changed_at {
+            self.verdicts.changed_at.insert(merged, at);
+        }
         self.verdicts.queues.values_mut().for_each(|queue| queue.copy(layout, merged));
     }
 
     /// Returns whether the verdicts from another cell refer only to the corpus's files, and are within the limits.
     pub(crate) fn are_verdicts_valid(&self) -> bool {
-        let Verdicts { sequence: _, first_versions: _, decided, blocked, queues, releases, datasets } = &self.verdicts;
+        let Verdicts { sequence: _, first_versions: _, decided, blocked, queues, releases, datasets, changed_at } =
+            &self.verdicts;
         let live = self.live();
         let exist = |segment: SegmentOrdinal, files: &_| {
             decided.contains(segment.0) && self.files_of(segment).is_superset(files)
         };
         decided.is_subset(&live)
+            && changed_at.keys().all(|segment| decided.contains(segment.0))
             && releases.len() <= MAX_RELEASES
             && releases.values().all(|it| FileRelease::check(&it.by, &it.reason).is_ok())
             && datasets.iter().all(|(name, it)| self.spec.datasets.contains(name) && it.earlier.is_subset(&live))

@@ -3,9 +3,12 @@
 use types::{CorpusId, CorpusSpec, DestinationSpec, RulesetId, RulesetVersion, SegmentOrdinal, Tenant, Timestamp};
 
 use crate::{
-    ApprovalCommand, Author, Clearance, Command, DeletionCommand, Event, FindingsObject, HuntState, Rejection,
-    ReplacementCause, TenantObject, Work,
-    tests::harness::{Scenario, corpus_key, destination_spec, failed, found, put_destination, target},
+    AlertCommand, ApprovalCommand, Author, Clearance, Command, DeletionCommand, Event, FindingsObject, HuntState,
+    Rejection, ReplacementCause, TenantObject, Work,
+    tests::harness::{
+        Scenario, corpus_key, destination_key, destination_spec, failed, found, put_destination, put_destination_since,
+        target,
+    },
 };
 
 const KEEP_MS: u64 = 600_000;
@@ -16,6 +19,15 @@ impl Scenario {
     /// Deletes the corpus `files`, and keeps its results.
     pub(super) fn delete_and_keep(&mut self) -> Vec<Event> {
         self.accept(deletion(DeletionCommand::Keep { keep_ms: KEEP_MS }))
+    }
+
+    /// Sets up a deleted corpus with a finding, and the destination `late`, which starts before that finding.
+    pub(in crate::tests) fn with_deleted_corpus_and_late_destination() -> Self {
+        let (mut scenario, ..) = Self::with_segments(1);
+        scenario.scan_next(&found(1, 1, &[]));
+        scenario.delete_and_keep();
+        scenario.accept(put_destination_since("late", Timestamp(1)));
+        scenario
     }
 
     /// Sets up a curator's deleted corpus. Its one segment was abandoned after an alert for a finding.
@@ -259,4 +271,30 @@ fn rewind_restarts_the_time_for_which_results_are_kept() {
     let stamp = crate::Stamp { index: 1_000, at: to, first_slot: 0 };
     scenario.state.apply(stamp, Command::Rewind { from: scenario.now(), to });
     assert_eq!(scenario.state.deleted_corpora().next().unwrap().kept_until(), to.plus_ms(KEEP_MS));
+}
+
+#[test]
+fn late_destination_gets_the_findings_of_a_deleted_corpus_once_when_it_returns() {
+    let mut scenario = Scenario::with_deleted_corpus_and_late_destination();
+    assert_eq!(scenario.entries(), []);
+
+    let corpus = scenario.put_corpus("files");
+
+    let entries = scenario.entries();
+    let [entry] = entries.as_slice() else { panic!("expected one entry: {entries:?}") };
+    assert_eq!(entry.findings.as_slice(), findings(&scenario, corpus));
+    assert_eq!(entry.replay_for, Some(destination_key("late").name));
+    assert_eq!(entry.plan.as_ref().unwrap().found_since, Some(Timestamp(1)));
+    scenario.delete_and_keep();
+    scenario.put_corpus("files");
+    assert_eq!(scenario.entries(), entries);
+}
+
+#[test]
+fn returning_corpus_sends_nothing_to_the_namesake_of_a_late_destination() {
+    let mut scenario = Scenario::with_deleted_corpus_and_late_destination();
+    scenario.accept(Command::Alerts(AlertCommand::Delete { key: destination_key("late") }));
+    scenario.accept(put_destination("late", destination_spec(), true));
+    scenario.put_corpus("files");
+    assert_eq!(scenario.entries(), []);
 }

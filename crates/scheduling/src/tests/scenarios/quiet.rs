@@ -11,6 +11,7 @@ use crate::{
     AlertCommand, AttemptResult, Command, ExistingMatches, NewQuery, OutboxEntry, QUIET_FORMAT, QueryChange,
     QueryCommand, QuietForecast, QuietPush, Rejection, ReportChange, ReportCommand, RescanScope, RuleHash, ScanDone,
     VersionPush, Work,
+    model::Model,
     tests::harness::{
         Scenario, clean, destination_key, destination_spec, found, push, put_destination, put_destination_since,
         ruleset_key, scan, target,
@@ -200,6 +201,14 @@ impl Scenario {
         }
         scan_with(&mut scenario, RULES, 0, &found(1, 1, &[]));
         rescan_everything(&mut scenario);
+        scenario
+    }
+
+    /// Sets up a quiet version that is no longer in effect.
+    pub(in crate::tests) fn with_forgotten_quiet_version() -> Self {
+        let mut scenario = hunted();
+        scenario.accept(quiet("second").into_command());
+        scenario.accept(VersionPush { finished: vec![RulesetVersion(2)], ..version("third") }.into_command());
         scenario
     }
 
@@ -536,18 +545,76 @@ fn activated_report_alerts_once_for_the_later_files_that_its_search_has_scanned(
 }
 
 #[test]
+fn activated_report_alerts_for_hashes_in_a_corpus_that_was_deleted_during_its_answer() {
+    let mut scenario = listed();
+    scenario.push("rules", &["first"]);
+    let result = hashed(&scenario, 0);
+    scan_with(&mut scenario, RULES, 0, &result);
+    scenario.delete_and_keep();
+    scenario.wait_ms(1);
+    let report = add_report(&mut scenario, false);
+    scenario.activate_report("report");
+
+    let corpus = scenario.put_corpus("files");
+    let version = scenario.state.ruleset(report).unwrap().current().number.0;
+    let job = scenario.grant("scanner", scan(corpus, 0, &[target(report, None, version)]));
+    scenario.accept(Command::SettleAttempt { lease: job.lease, results: job.results(&found(1, 1, &[])) });
+    assert_eq!(alerting(&scenario, (0, 0), &[IDENTITY_NAMESPACE]), [IDENTITY_NAMESPACE]);
+}
+
+/// Replaces the destination with one that starts at `since`. Returns the rules that alert in each segment's first file.
+fn catch_up(scenario: &mut Scenario, since: Timestamp) -> Vec<(u32, Vec<&'static str>)> {
+    scenario.accept(Command::Alerts(AlertCommand::Delete { key: destination_key("hook") }));
+    let command = put_destination_since("hook", since);
+    let mut model = Model::from_state(&scenario.state);
+    scenario.accept(command.clone());
+    model.apply(scenario.log.last().unwrap().0, command);
+    assert_eq!(model.differences(&scenario.state), Vec::<String>::new());
+
+    let mut alerts = Vec::new();
+    for entry in scenario.entries() {
+        assert_eq!(entry.plan.unwrap().found_since, Some(since));
+        alerts.push((entry.segment.0, alerting(scenario, (entry.segment.0, 0), &["added", "changed", "other"])));
+    }
+    alerts
+}
+
+#[test]
 fn late_destination_gets_no_findings_of_a_quiet_version() {
     let mut scenario = hunted();
-    let since = scenario.state.now();
+    let since = scenario.now();
     scenario.wait_ms(1);
     scenario.accept(quiet("second").into_command());
     scan_with(&mut scenario, RULES, 0, &found(1, 3, &[]));
     scenario.accept(version("third").into_command());
     scan_with(&mut scenario, RULES, 1, &found(1, 3, &[]));
-    scenario.accept(Command::Alerts(AlertCommand::Delete { key: destination_key("hook") }));
 
-    scenario.accept(put_destination_since("hook", since));
-    let entries = scenario.entries();
-    let [entry] = entries.as_slice() else { panic!("expected one entry: {entries:?}") };
-    assert_eq!((entry.segment.0, entry.plan.as_ref().unwrap().found_since), (1, Some(since)));
+    assert_eq!(catch_up(&mut scenario, since), [(0, vec!["other"]), (1, vec!["other"])]);
+}
+
+#[test]
+fn late_destination_gets_the_findings_of_a_version_before_a_quiet_one() {
+    for mut scenario in [listed(), hunted()] {
+        let since = scenario.now();
+        scenario.push("rules", &["loud"]);
+        (0..2).for_each(|segment| scan_with(&mut scenario, RULES, segment, &found(1, 2, &[])));
+        scenario.wait_ms(1);
+        scenario.accept(quiet("second").into_command());
+        scan_with(&mut scenario, RULES, 0, &found(1, 3, &[]));
+
+        let expected = [(0, vec!["changed", "other"]), (1, vec!["added", "changed", "other"])];
+        assert_eq!(catch_up(&mut scenario, since), expected, "the quiet version has reached only segment 0");
+    }
+}
+
+#[test]
+fn late_destination_gets_no_findings_of_a_quiet_version_whose_rules_are_forgotten() {
+    let mut scenario = hunted();
+    let since = scenario.now();
+    scenario.accept(quiet("second").into_command());
+    (0..2).for_each(|segment| scan_with(&mut scenario, RULES, segment, &found(1, 3, &[])));
+    scenario.accept(VersionPush { finished: vec![RulesetVersion(2)], ..quiet("third") }.into_command());
+    scan_with(&mut scenario, RULES, 0, &found(1, 4, &[]));
+
+    assert_eq!(catch_up(&mut scenario, since), []);
 }

@@ -3,8 +3,8 @@
 use types::{ArchiveLimits, CorpusId, CorpusSpec, DestinationSpec, Exception, FileOrdinal, SegmentOrdinal, Timestamp};
 
 use crate::{
-    AlertCommand, Capabilities, Command, Evidence, HandledVerdicts, RescanScope, RulesetState, SegmentVerdicts, State,
-    TokenCommand, VERDICTS_FORMAT, VerdictCommand,
+    AlertCommand, CATCH_UP_FORMAT, Capabilities, Command, Evidence, HandledVerdicts, RescanScope, RulesetState,
+    SegmentVerdicts, State, TokenCommand, VERDICTS_FORMAT, VerdictCommand,
     tests::harness::{
         Scenario, clean, create_token, destination_key, destination_spec, found, partly_scanned, put_destination,
     },
@@ -47,6 +47,28 @@ impl Scenario {
         }
         scenario.accept(token);
         scenario
+    }
+
+    /// Sets up 3 segments whose verdicts were recorded at the time `since`, or before it, or both. Returns that time.
+    pub(in crate::tests) fn with_timed_verdicts() -> (Self, Timestamp) {
+        let mut scenario = Self::gated(3);
+        scenario.accept(Command::EnableFormat(CATCH_UP_FORMAT));
+        scenario.record(0, matched(1));
+        scenario.record(1, SegmentVerdicts { pending: (0..10).collect(), ..SegmentVerdicts::default() });
+        scenario.wait_ms(1);
+        let since = scenario.now();
+        scenario.record(1, SegmentVerdicts { pending: (2..10).collect(), ..SegmentVerdicts::default() });
+        scenario.record(2, matched(3));
+        (scenario, since)
+    }
+
+    /// Replaces the destination with one that starts at `since`.
+    fn restart_destination(&mut self, since: Timestamp) {
+        let key = destination_key("hook");
+        self.accept(Command::Alerts(AlertCommand::Delete { key: key.clone() }));
+        let spec = Box::new(DestinationSpec { verdicts: true, ..destination_spec() });
+        let by = "ada".to_owned();
+        self.accept(Command::Alerts(AlertCommand::Put { key, spec, by, approve: true, since: Some(since) }));
     }
 
     pub(super) fn gate_by(&mut self, rulesets: &[&str]) {
@@ -294,4 +316,36 @@ fn advanced_segment_is_evaluated_again_only_if_it_had_no_rule() {
     assert!(scenario.advance_from(1).is_empty());
     let changed = scenario.state.gate(CORPUS).unwrap().changes_since(&before, &(2..3).collect());
     assert_eq!(Vec::from_iter(changed), [0, 2]);
+}
+
+fn matched(file: u32) -> SegmentVerdicts {
+    SegmentVerdicts { matched: [file].into(), ..SegmentVerdicts::default() }
+}
+
+#[test]
+fn late_destination_gets_the_verdicts_that_changed_since_its_start() {
+    let (mut scenario, since) = Scenario::with_timed_verdicts();
+    scenario.restart_destination(since);
+    assert_eq!(scenario.queued_verdicts(), [(2, Vec::from_iter(0..10)), (1, vec![0, 1])]);
+}
+
+#[test]
+fn late_destination_gets_the_verdicts_of_a_corpus_that_returns() {
+    let (mut scenario, since) = Scenario::with_timed_verdicts();
+    let stored = scenario.state.corpus(CORPUS).unwrap().clone();
+    scenario.delete_and_keep();
+    scenario.restart_destination(since);
+    scenario.accept(Command::PutCorpus { key: stored.key, spec: stored.spec });
+    assert_eq!(scenario.queued_verdicts(), [(2, Vec::from_iter(0..10)), (1, vec![0, 1])]);
+}
+
+#[test]
+fn late_destination_gets_the_blocked_files_if_verdicts_have_no_times() {
+    let mut scenario = Scenario::gated(1);
+    scenario.wait_ms(1);
+    let since = scenario.now();
+    scenario.record(0, matched(3));
+    assert!(!scenario.state.corpus(CORPUS).unwrap().verdicts.has_change_times());
+    scenario.restart_destination(since);
+    assert_eq!(scenario.queued_verdicts(), [(0, vec![3])]);
 }

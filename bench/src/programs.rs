@@ -101,10 +101,7 @@ impl Drop for ChildProcess {
 /// Returns the directory of this executable, and checks that cargo has built the other binaries there.
 pub(crate) fn binary_dir() -> Result<PathBuf> {
     let current_exe = std::env::current_exe().context("failed to locate the current executable")?;
-    let mut dir = current_exe.parent().context("the current executable has no parent directory")?.to_owned();
-    if cfg!(test) {
-        dir.pop(); // tests are in the subdirectory `deps`
-    }
+    let dir = if cfg!(test) { testkit::program_dir() } else { current_exe.with_file_name("") };
     for program in ["dragnet", "orchestrator", "scan-worker"] {
         ensure!(dir.join(program).is_file(), "{program} is not in {}; run `make build`", dir.display());
     }

@@ -19,7 +19,7 @@ mod wait;
 pub use budget::{budget, seed};
 pub use paths::package_path;
 pub use ports::{free_address, free_port, free_ports};
-pub use process::{Process, send_signal, workspace_program};
+pub use process::{Process, program_dir, send_signal, workspace_program};
 pub use rng::Rng;
 pub use rustix::process::Signal;
 pub use skip::{can_mount_or_skip, must_not_skip, skip, skip_for_cpu};

@@ -13,14 +13,19 @@ use crate::{Outcome, Wait, eventually};
 /// Number of log lines that a failing test prints for each process.
 const PRINTED_LINES: usize = 100;
 
+/// Returns the directory in which Cargo puts the workspace's programs, for the profile of the running test.
+pub fn program_dir() -> PathBuf {
+    let test = env::current_exe().expect("the test executable has a path");
+    test.ancestors().nth(5).expect("the test executable is in `build/PACKAGE/HASH/out`").to_owned()
+}
+
 /// Returns the path of a program of another package in this workspace, which Cargo does not build for a test.
 ///
 /// # Panics
 /// If it has not been built.
 #[track_caller]
 pub fn workspace_program(name: &str) -> PathBuf {
-    let test = env::current_exe().expect("the test executable has a path");
-    let program = test.ancestors().nth(2).expect("the test executable is in `deps`").join(name);
+    let program = program_dir().join(name);
     assert!(program.is_file(), "{} is missing; run `cargo build` in the workspace root first", program.display());
     program
 }

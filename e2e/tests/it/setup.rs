@@ -1,9 +1,9 @@
 //! Sets up and tears down the cluster and the Dragnet installation that tests share.
 
 use std::env;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use testcluster::{Checkout, Cluster, Image, Installation, IpFamily, SYSTEM_NAMESPACE};
 
 /// Name prefix for local clusters and their network namespaces, cgroups and directories.
@@ -14,15 +14,9 @@ pub(crate) fn is_external() -> bool {
     env::var_os("KUBECONFIG").is_some_and(|path| !path.is_empty())
 }
 
-/// Returns the directory in which cargo built this checkout's binaries.
-fn build_dir() -> Result<PathBuf> {
-    let program = env::current_exe().context("failed to find the test executable")?;
-    program.ancestors().nth(2).map(Path::to_owned).context("the test executable is not in a target directory")
-}
-
 /// Starts a cluster and installs Dragnet. The inner error is a reason to skip the tests on this machine.
 pub(crate) fn start(checkout: &Checkout, number: usize) -> Result<Result<Installation, String>> {
-    let programs = &build_dir()?;
+    let programs = &testkit::program_dir();
     let installation = match Cluster::external(checkout) {
         Some(cluster) => {
             let image = env::var("DRAGNET_E2E_IMAGE").ok().and_then(|name| Image::parse(&name));

@@ -515,7 +515,7 @@ DragnetQuorumLost: |
      kubectl -n {{ $labels.namespace }} exec {{ $labels.name }}-orchestrator-0 -- /dragnet --tenant {{ $labels.namespace }} corpus list
      kubectl -n {{ $labels.namespace }} exec {{ $labels.name }}-orchestrator-0 -- /dragnet --tenant {{ $labels.namespace }} corpus remove my-files
 
-  5. If the backup is from release 0.3 or earlier, check `dragnet token list` and `dragnet approval list` for
+  5. If the restore logs a warning with `known_until`, check `dragnet token list` and `dragnet approval list` for
      access that was revoked after it.
 
   If recovery does not start, the reason is `RecoveryFailed`, and nothing has been deleted:

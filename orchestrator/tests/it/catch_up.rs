@@ -22,12 +22,16 @@ async fn start() -> (Cluster, TempDir) {
 
 /// Adds a destination with an earlier start through the member `leader`, and returns whether the start took effect.
 async fn put_since(cluster: &Cluster, leader: usize) -> Result<bool, Status> {
+    put(cluster, leader, "hook", Some(1)).await
+}
+
+async fn put(cluster: &Cluster, leader: usize, name: &str, since_ms: Option<u64>) -> Result<bool, Status> {
     let request = v1::PutDestinationRequest {
-        key: Some(key("hook")),
+        key: Some(key(name)),
         settings: Some(v1::DestinationSettings { format: v1::AlertFormat::Json.into(), ..Default::default() }),
         url: Some(v1::Secret::new("https://127.0.0.1:28999/alerts")),
         request_approval: true,
-        since_ms: Some(1),
+        since_ms,
         ..Default::default()
     };
     let mut client = AlertsClient::new(cluster.dialer.channel(cluster.address(leader)).unwrap());
@@ -38,6 +42,8 @@ async fn put_since(cluster: &Cluster, leader: usize) -> Result<bool, Status> {
 async fn late_destination_waits_for_a_member_that_is_down() {
     let (mut cluster, _keys) = start().await;
     let leader = cluster.wait_for_leader().await;
+    // The first destination raises the log format, for which every member must respond.
+    eventually("every member responds", async || put(&cluster, leader, "first", None).await.ok()).await;
     let away = (leader + 1) % 3;
     cluster.kill(away);
     let status = put_since(&cluster, leader).await.unwrap_err();

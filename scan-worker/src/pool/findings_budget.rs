@@ -221,9 +221,9 @@ mod tests {
     #[test]
     fn many_matches_or_members_need_a_reservation() {
         let mut budget = FindingsBudget::default();
-        budget.fit(&mut hit(5));
-        assert!(budget.is_barely_used(0) && !budget.is_barely_used(4_096));
-        budget.fit(&mut hit(1));
+        budget.fit(&mut Hit { metadata: Vec::new(), ..hit(0) });
+        assert!(budget.is_barely_used(1_024) && !budget.is_barely_used(2_048));
+        budget.fit(&mut Hit { metadata: Vec::new(), ..hit(1) });
         assert!(!budget.is_barely_used(0));
     }
 

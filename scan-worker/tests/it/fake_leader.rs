@@ -30,7 +30,8 @@ pub(crate) struct FakeLeader {
 pub(crate) struct State {
     storage_url: String,
     last_index: u64,
-    credits: u32,
+    /// The number of jobs that the worker has asked for.
+    pub(crate) credits: u32,
     to_grant: VecDeque<v1::Grant>,
     outbox: Option<mpsc::Sender<Result<LeaderMessage, Status>>>,
     /// Whether to withhold responses until the next stream.

@@ -20,13 +20,16 @@ async fn short_scans_run_while_other_jobs_hold_every_findings_budget() {
         s3.put(&format!("in/{name}"), name);
     }
     s3.put("in/quiet", "find me");
-    s3.put("in/noisy", "noise ".repeat(1_000));
+    let noisy_files = ["noisy-1", "noisy-2", "noisy-3", "noisy-4"];
+    for name in noisy_files {
+        s3.put(&format!("in/{name}"), "noise ".repeat(1_000) + name);
+    }
     let fixture = Fixture::with_bucket(s3.environment(), "s3://files/in").await;
     fixture.list().await;
     let segment = listed(&fixture, 0).await;
-    // 30,000 matches take about 2 MiB.
+    // 20,000 matches take over 1 MiB.
     let noisy_rules =
-        (0..30).map(|number| format!("rule noisy_{number} {{ strings: $a = \"noise\" condition: #a > {number} }}\n"));
+        (0..5).map(|number| format!("rule noisy_{number} {{ strings: $a = \"noise\" condition: #a > {number} }}\n"));
     let rules = fixture.rules(1, &(noisy_rules.collect::<String>() + MARKER_RULE)).await;
     let grant = |names: &[&str]| {
         let mut excepted: Vec<_> = names.iter().map(|name| segment.ordinal_of(name)).collect();
@@ -41,15 +44,18 @@ async fn short_scans_run_while_other_jobs_hold_every_findings_budget() {
     }
     fixture.leader.until("the long scans wait", |_| (s3.bucket().awaited.len() == BUDGETS).then_some(())).await;
 
-    let noisy = grant(&["noisy"]);
+    // The worker would have asked for more if the long scans had been expected to be quick.
+    fixture.leader.state().credits += 2;
+    let noisy = grant(&noisy_files);
     let quiet = grant(&["quiet"]);
 
     fixture.leader.settled(quiet).await;
     assert_eq!(fixture.found(1, 1, quiet).await, [("quiet".to_owned(), "marked".to_owned())]);
+    assert_eq!(fixture.leader.state().settled.len(), 1, "the other jobs still wait");
     s3.release();
     fixture.leader.settled(noisy).await;
     let matches: Vec<_> = fixture.rows(1, 1, noisy).await.iter().map(|row| row.matches.len()).collect();
-    assert_eq!(matches, [1_000; 30]);
+    assert_eq!(matches, [1_000; 20]);
     for lease in long_scans {
         assert_eq!(Results(fixture.leader.settled(lease).await.results).done(1).excepted, []);
     }

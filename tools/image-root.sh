@@ -39,7 +39,13 @@ ln -s git-remote-http "$root$git_core/git-remote-https"
 ln -s "${git_core#/}/git" "$root/git"
 # Libraries that a program is linked against, and the loader that starts it.
 mapfile -t libraries < <(ldd "${ours[@]/#/$root/}" "${git_programs[@]}" | grep -o '/[^ ]*\.so[^ ]*' | grep -v ':$' | sort -u)
-for library in "${libraries[@]}"; do put "$library" "$library" 0755; done
+for library in "${libraries[@]}"; do
+    # The image has no ld.so.cache, so its loader searches only the default directories.
+    case $library in
+        /lib* | /usr/lib*) put "$library" "$library" 0755 ;;
+        *) put "$library" "/usr/lib/${library##*/}" 0755 ;;
+    esac
+done
 put /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt 0644
 install -d "$root/etc" "$root/usr/share/doc/dragnet" "$root/data"
 install -d -m 1777 "$root/tmp"

@@ -123,7 +123,10 @@ write_papers() {
 dependencies() {
     install -d "$work/dependencies/debian"
     echo 'Source: dragnet' >"$work/dependencies/debian/control"
-    (cd "$work/dependencies" && dpkg-shlibdeps -O "$program" 2>warnings) | sed -n 's/^shlibs:Depends=//p' ||
+    # A compiler from another source may have put its own libgcc_s ahead of the distribution's.
+    local system
+    system=/usr/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH)
+    (cd "$work/dependencies" && dpkg-shlibdeps "-l$system" -O "$program" 2>warnings) | sed -n 's/^shlibs:Depends=//p' ||
         fail "which packages the program needs is not known: $(cat "$work/dependencies/warnings")"
 }
 

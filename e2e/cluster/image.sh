@@ -24,8 +24,11 @@ put() { install -D -m "${3:-0644}" "$1" "$files$2"; }
 # The libraries that programs are linked against, and the loader that starts them; none for a static one.
 put_libraries_of() { # FILE...
     local library
+    install -d "$files/usr/lib"
     for library in $({ ldd "$@" 2>/dev/null || true; } | grep -o '/[^ ]*\.so[^ :]*' | sort -u); do
         put "$(readlink -f "$library")" "$library" 0755
+        # The image has no ld.so.cache, so a program without a run path finds only the default directories.
+        [[ $library == /lib* || $library == /usr/lib* ]] || ln -f "$files$library" "$files/usr/lib/${library##*/}"
     done
 }
 

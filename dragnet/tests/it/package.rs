@@ -119,7 +119,7 @@ impl Packages {
         for program in [PROGRAM, SHELL] {
             let libraries = ok(Command::new("ldd").arg(program));
             for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {
-                copy(Path::new(library), &root);
+                copy_library(Path::new(library), &root);
             }
         }
         Self { root, archive: built(".tar.gz").unwrap(), debian: built(".deb") }
@@ -137,6 +137,16 @@ fn copy(file: &Path, root: &Path) {
     let to = root.join(file.strip_prefix("/").unwrap());
     fs::create_dir_all(to.parent().unwrap()).unwrap();
     fs::copy(file, to).unwrap();
+}
+
+/// Copies a library to a directory that the loader searches without an `ld.so.cache`.
+fn copy_library(library: &Path, root: &Path) {
+    if ["/lib", "/lib64", "/usr/lib", "/usr/lib64"].iter().any(|dir| library.starts_with(dir)) {
+        return copy(library, root);
+    }
+    let dir = root.join("usr/lib");
+    fs::create_dir_all(&dir).unwrap();
+    fs::copy(library, dir.join(library.file_name().unwrap())).unwrap();
 }
 
 /// Runs a script as root in new mount, PID and network namespaces. Returns `None` if that is not permitted.

@@ -54,7 +54,7 @@ for (const { role, sections, downloads } of [
 test("a user of one tenant sees nothing of another", async ({ page, signIn }) => {
   await signIn({ tenant: "research", path: "/findings" });
   await expect(page.getByRole("navigation", { name: "Pages" })).toContainText("1–3 of 3");
-  await page.getByRole("button", { name: "Tenant: research" }).click();
+  await page.getByRole("button", { name: "Dragnet research, switch tenant" }).click();
   await expect(page.getByRole("menuitem")).toHaveText(["research"]);
 
   await page.goto(IMPLANT_PAGE);
@@ -66,12 +66,12 @@ test("a user of one tenant sees nothing of another", async ({ page, signIn }) =>
 
 test("an admin of all tenants switches between them", async ({ page, signIn }) => {
   await signIn({ tenant: "*", path: "/findings?corpus=mail" });
-  await page.getByRole("button", { name: "Tenant: default" }).click();
+  await page.getByRole("button", { name: "Dragnet default, switch tenant" }).click();
   await page.getByRole("menuitem", { name: "research" }).click();
   await expect(page).toHaveURL("/findings?tenant=research");
   await expect(page.getByRole("navigation", { name: "Pages" })).toContainText("1–3 of 3");
 
-  await page.getByRole("button", { name: "Tenant: research" }).click();
+  await page.getByRole("button", { name: "Dragnet research, switch tenant" }).click();
   await page.getByRole("menuitem", { name: "Other tenant" }).click();
   await page.getByLabel("Tenant name").fill("unused");
   await page.getByRole("button", { name: "Open" }).click();

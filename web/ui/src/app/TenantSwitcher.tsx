@@ -34,7 +34,7 @@ export function TenantSwitcher({ session, tenant }: { session: Schemas["Session"
   return (
     <>
       <Menu
-        label={`Tenant: ${tenant}`}
+        label={`Dragnet ${tenant}, switch tenant`}
         className="tenant-switcher"
         items={items}
         trigger={

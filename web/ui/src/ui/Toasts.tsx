@@ -54,9 +54,13 @@ export function Toasts() {
         <div className="toast row">
           <span>{visible(current.message)}</span>
           {action && (
-            <Button size="small" aria-label={action.label} aria-keyshortcuts={action.shortcut} onClick={act}>
+            <Button size="small" aria-keyshortcuts={action.shortcut} onClick={act}>
               {action.label}
-              {action.shortcut && <Kbd>{action.shortcut}</Kbd>}
+              {action.shortcut && (
+                <span aria-hidden>
+                  <Kbd>{action.shortcut}</Kbd>
+                </span>
+              )}
             </Button>
           )}
         </div>

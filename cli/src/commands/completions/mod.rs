@@ -1,7 +1,7 @@
 //! `dragnet completions`: prints a shell completion script.
 //!
 //! clap generates the part that completes commands and options. For bash, zsh and fish, a hook first asks
-//! [`names`] whether the cursor is at the name of a corpus or ruleset.
+//! `names` whether the cursor is at the name of a corpus or ruleset.
 
 pub(crate) mod names;
 

@@ -172,7 +172,7 @@ Examples:
         #[arg(long)]
         jobs: bool,
     },
-    /// Write a diagnostic bundle for a bug report, without secrets, file contents or rule text
+    /// Write a diagnostic bundle for a bug report, without secrets, files or rules
     Diagnose(crate::commands::diagnose::Args),
     /// Administer the cluster: members, leadership, backups and garbage collection
     #[command(subcommand, alias = "clusters")]

@@ -61,7 +61,10 @@ impl worker_server::Worker for Service {
         node.replica.wait_for_clock().await?;
         let records_values = hello.capabilities.is_some_and(|capabilities| capabilities.dataset_values);
         let worker = Registration { hello, tenant: tenant.clone() };
-        let _ = node.storage.await_adoption().await; // without storage, the worker's jobs fail and are retried
+        // The worker's first jobs would fail without the marker, and report a fault in healthy storage.
+        if node.storage.is_adoption_pending().await {
+            return Err(Status::unavailable("the cluster has not written its marker to the object storage yet"));
+        }
         let (to_worker, from_driver) = mpsc::channel(QUEUE_CAPACITY);
         let attached =
             node.driver.attach(worker, to_worker).await.map_err(|error| node.proposer.driver_status(&error))?;

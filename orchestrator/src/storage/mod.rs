@@ -103,6 +103,13 @@ impl Storage {
         timeout(ADOPTION_TIMEOUT, self.check()).await.unwrap_or(Ok(()))
     }
 
+    /// Like [`Self::await_adoption`], but returns whether the marker may still be written soon. That ends with the first
+    /// conclusive [`probe`].
+    pub(crate) async fn is_adoption_pending(&self) -> bool {
+        let is_storage_usable = matches!(self.await_adoption().await, Ok(()) | Err(Error::MarkerMissing { .. }));
+        is_storage_usable && !self.adoption.has_seen_marker() && self.health.last_error().is_none()
+    }
+
     /// Writes the cluster's marker object at an administrator's request. Returns false if the marker already existed.
     pub(crate) async fn force_adoption(&self) -> Result<bool, Error> {
         match self.store.check_marker().await {

@@ -137,7 +137,7 @@ Examples:
   dragnet cluster backups --from s3://bucket/backups")]
     Backup {
         /// Backup location [default: the members' --backup-url]
-        #[arg(long, value_name = "URL", default_value = "", hide_default_value = true)]
+        #[arg(long, alias = "at", value_name = "URL", default_value = "", hide_default_value = true)]
         to: String,
         /// Number of this cluster's newest backups to keep in the backup location; 0 keeps all
         #[arg(long, value_name = "N", default_value_t = 0)]

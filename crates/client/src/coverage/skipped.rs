@@ -107,8 +107,7 @@ fn limit_remedy(detail: &str, corpus: &str) -> String {
     }
     if remedies.is_empty() {
         return format!(
-            "{set} a higher `--max-file-size`; above 2 GB, use `--scan-large-files` for a plain file, or a higher \
-             `--max-container-size` for a collection"
+            "{set} a higher `--max-container-size` for a collection, or `--scan-large-files` for a plain file"
         );
     }
     remedies.join("; ")
@@ -136,7 +135,7 @@ mod tests {
         let container = "scanned only member by member (more than 1048576 bytes, so only its members are scanned)";
         let with_member = format!("a.log: member size limit (more than 1048576 bytes); {container}");
         for (detail, expected) in [
-            ("", &["--max-file-size", "--scan-large-files", "--max-container-size"][..]),
+            ("", &["--max-container-size", "--scan-large-files"][..]),
             (container, &["--max-file-size"]),
             (with_member.as_str(), &["--max-file-size", "--scan-large-files"]),
             ("a.zip: depth limit; member limit", &["--max-archive-depth", "--max-archive-members"]),

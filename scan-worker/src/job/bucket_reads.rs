@@ -1,13 +1,14 @@
 //! Divides what a job read from a corpus's bucket among the job's rulesets, so that their receipts add up to it.
 
+use download::Usage;
 use protocol::v1::{self, ruleset_result::Verdict};
 
 use crate::origin::Origin;
 
-/// Adds the requests and bytes that were read through `source` to `results`. Does nothing for a directory.
-pub(super) fn charge(source: &Origin, results: &mut [v1::RulesetResult]) {
+/// Adds the reads through `source`, and those of the job's `earlier` attempts, to `results`. Does nothing for a directory.
+pub(super) fn charge(source: &Origin, earlier: &Usage, results: &mut [v1::RulesetResult]) {
     if let Some(usage) = source.usage() {
-        divide(usage.requests(), usage.bytes(), results);
+        divide(earlier.requests() + usage.requests(), earlier.bytes() + usage.bytes(), results);
     }
 }
 

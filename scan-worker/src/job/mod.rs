@@ -64,6 +64,7 @@ pub use request::{Corpus, ScanJob, Target};
 
 use std::sync::Arc;
 
+use download::Usage;
 use enrichment::Datasets;
 use protocol::{
     client::LeaderClient,
@@ -81,7 +82,7 @@ use crate::{
 use lookups::LookupResults;
 use output::Unwritten;
 use prepare::{LoadedSegment, PreparedTarget, false_negative_count};
-use reservation::{NeedsBudget, is_short_scan};
+use reservation::NeedsBudget;
 use scan::{ScanError, plan_passes};
 use verdict::{limit_report, ruleset_result, transient_failure};
 
@@ -119,6 +120,8 @@ struct Attempt<'a> {
     cancel: &'a CancellationToken,
     /// Whether a short scan may start without a findings budget.
     may_defer_budget: bool,
+    /// The downloads of the abandoned attempts.
+    earlier_reads: &'a Usage,
 }
 
 impl Runner {
@@ -127,7 +130,8 @@ impl Runner {
     /// Returns one result per ruleset, as far as they fit in one report, or no results if the job was cancelled.
     /// Failures are reported within those results.
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
-        let mut attempt = Attempt { meter, cancel, may_defer_budget: true };
+        let earlier_reads = Usage::default();
+        let mut attempt = Attempt { meter, cancel, may_defer_budget: true, earlier_reads: &earlier_reads };
         loop {
             match Box::pin(self.try_run(job, attempt)).await {
                 Ok(results) => return results,
@@ -159,6 +163,8 @@ impl Runner {
                 return Ok(job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect());
             }
         };
+        attempt.meter.set_members(segment.identities.members());
+        let source = segment.files.source.clone();
         let (prepared, mut results) = Box::pin(self.prepare_targets(job, loaded, &segment)).await;
         stopwatch.finish("prepare rulesets");
         let look_up = Box::pin(self.look_up_segment(job, &segment, &prepared));
@@ -170,14 +176,18 @@ impl Runner {
         let mut unwritten = match Box::pin(scan).await {
             Ok(unwritten) => unwritten,
             Err(Stop::Cancelled) => return Ok(Vec::new()),
-            Err(Stop::NeedsBudget) => return Err(NeedsBudget),
+            Err(Stop::NeedsBudget) => {
+                if let Some(usage) = source.usage() {
+                    attempt.earlier_reads.add(usage.requests(), usage.bytes());
+                }
+                return Err(NeedsBudget);
+            }
             Err(Stop::Failed(verdict)) => {
                 results
                     .extend(prepared.iter().map(|prepared| ruleset_result(&prepared.target, Verdict::clone(&verdict))));
                 return Ok(results);
             }
         };
-        let source = unwritten.scanned.files.source.clone();
         let manifest = Arc::clone(&unwritten.scanned.files.manifest);
         let _memory = std::mem::take(&mut unwritten.scanned.memory); // held until the output is written
         let mut stopwatch = Stopwatch::start();
@@ -185,7 +195,7 @@ impl Runner {
         stopwatch.finish("write output");
         results.extend(verdicts.into_iter().map(|(target, verdict)| ruleset_result(&target, verdict)));
         limit_report(&mut results);
-        bucket_reads::charge(&source, &mut results);
+        bucket_reads::charge(&source, attempt.earlier_reads, &mut results);
         reasons::report_hung_files(&manifest, &mut results);
         Ok(results)
     }
@@ -199,7 +209,7 @@ impl Runner {
         (LoadedSegment { mut files, identities }, lookups): (LoadedSegment, LookupResults),
         prepared: &[PreparedTarget],
         known: Option<&false_negatives::KnownUnits>,
-        Attempt { meter, cancel, may_defer_budget }: Attempt<'_>,
+        Attempt { meter, cancel, may_defer_budget, .. }: Attempt<'_>,
     ) -> Result<Unwritten, Stop> {
         let mut stopwatch = Stopwatch::start();
         let sync_failed = |error| transient_failure(job, "failed to synchronize prefilter false negatives", &error);
@@ -229,8 +239,7 @@ impl Runner {
         let lease = (files.index_percent.is_none() || job.segment.is_large()).then_some(job.lease);
         let owner =
             TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease, job: Some(job.lease) };
-        let may_defer = may_defer_budget && is_short_scan(&files, &passes);
-        let reserve = self.reserve_findings(job, &passes, may_defer, meter);
+        let reserve = self.reserve_findings(job, &files, &passes, may_defer_budget, meter);
         let reservation = cancel.run_until_cancelled(reserve).await.ok_or(Stop::Cancelled)?;
         let mut scanned = match self.scan_passes(owner, files, passes, prepared, lookups, cancel).await {
             Ok(scanned) => scanned,

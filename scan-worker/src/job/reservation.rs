@@ -1,7 +1,8 @@
 //! Reserves the memory for a job's new findings.
 //!
 //! A scan of a few small files mostly waits for their downloads, and rarely finds much. If no findings budget is free,
-//! it starts without one. If its findings then turn out to be large, the job drops them and starts again.
+//! it starts without one, as far as there is room for such scans. If its findings then turn out to be large, the job
+//! drops them and starts again.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +27,9 @@ pub(super) enum Reservation {
     Exempt,
     Held(MemoryPermit),
     /// The job scans without a budget.
-    Deferred,
+    Deferred {
+        _room: MemoryPermit,
+    },
 }
 
 impl Reservation {
@@ -35,23 +38,27 @@ impl Reservation {
         match self {
             Self::Exempt => Ok(None),
             Self::Held(permit) => Ok(Some(permit)),
-            Self::Deferred => memory.try_reserve_findings().map(Some).ok_or(NeedsBudget),
+            Self::Deferred { .. } => memory.try_reserve_findings().map(Some).ok_or(NeedsBudget),
         }
     }
 }
 
-/// Returns whether `passes` read so little that repeating them is cheap.
-pub(super) fn is_short_scan(files: &SegmentFiles, passes: &[Pass]) -> bool {
+/// Returns room to run `passes` without a findings budget, if it is free and repeating them would be cheap.
+fn reserve_short_scan(memory: &SegmentMemory, files: &SegmentFiles, passes: &[Pass]) -> Option<MemoryPermit> {
     let scanned: BTreeSet<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
     let bytes = scanned.iter().map(|file| files.size(*file)).fold(0, u64::saturating_add);
-    scanned.len() <= MAX_UNRESERVED_FILES && bytes <= MAX_UNRESERVED_BYTES
+    if scanned.len() > MAX_UNRESERVED_FILES || bytes > MAX_UNRESERVED_BYTES {
+        return None;
+    }
+    memory.try_reserve_short_scan(scanned.len(), bytes)
 }
 
 impl Runner {
-    /// Reserves a findings budget for `passes`. Waits for one, unless the job is exempt or `may_defer`.
+    /// Reserves a findings budget for `passes`. Waits for one, unless the job is exempt, or `may_defer` and is short.
     pub(super) async fn reserve_findings(
         &self,
         job: &ScanJob,
+        files: &SegmentFiles,
         passes: &[Pass],
         may_defer: bool,
         meter: &Meter,
@@ -59,11 +66,15 @@ impl Runner {
         if passes.is_empty() || self.pool.is_prioritized(job.lease) || self.pool.is_in_live_slot(job.lease) {
             return Reservation::Exempt;
         }
-        if may_defer {
-            return self.pool.memory().try_reserve_findings().map_or(Reservation::Deferred, Reservation::Held);
+        let memory = self.pool.memory();
+        if let Some(permit) = memory.try_reserve_findings() {
+            return Reservation::Held(permit);
+        }
+        if may_defer && let Some(room) = reserve_short_scan(memory, files, passes) {
+            return Reservation::Deferred { _room: room };
         }
         let since = Instant::now();
-        let permit = self.pool.memory().reserve_findings().await;
+        let permit = memory.reserve_findings().await;
         meter.add_time_in_pool(since.elapsed());
         Reservation::Held(permit)
     }
@@ -76,12 +87,13 @@ mod tests {
     #[test]
     fn large_findings_of_a_deferred_scan_need_a_free_budget() {
         let memory = SegmentMemory::new(1);
-        let first = Reservation::Deferred.for_large_findings(&memory).unwrap();
-        let second = Reservation::Deferred.for_large_findings(&memory).unwrap();
+        let deferred = || Reservation::Deferred { _room: memory.try_reserve_short_scan(1, 0).unwrap() };
+        let first = deferred().for_large_findings(&memory).unwrap();
+        let second = deferred().for_large_findings(&memory).unwrap();
         assert!(first.is_some() && second.is_some());
-        assert!(Reservation::Deferred.for_large_findings(&memory).is_err());
+        assert!(deferred().for_large_findings(&memory).is_err());
         assert!(Reservation::Exempt.for_large_findings(&memory).unwrap().is_none());
         drop(first);
-        assert!(Reservation::Deferred.for_large_findings(&memory).unwrap().is_some());
+        assert!(deferred().for_large_findings(&memory).unwrap().is_some());
     }
 }

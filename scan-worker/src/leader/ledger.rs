@@ -40,8 +40,8 @@ pub(super) enum Request {
         lease: LeaseId,
         results: Vec<v1::RulesetResult>,
         cost: Duration,
-        /// The part of `cost` that scanners spent on the job.
-        scanner_time: Duration,
+        /// What the job needed, or `None` if a ruleset has no result.
+        needs: Option<light_jobs::Needs>,
     },
     Append {
         lease: LeaseId,
@@ -300,8 +300,7 @@ mod tests {
     }
 
     fn settle(ledger: &mut Ledger, index: u64) -> (u64, Message) {
-        let cost = Duration::ZERO;
-        ledger.request(Request::Settle { lease: lease(index), results: Vec::new(), cost, scanner_time: cost })
+        ledger.request(Request::Settle { lease: lease(index), results: Vec::new(), cost: Duration::ZERO, needs: None })
     }
 
     #[test]

@@ -6,11 +6,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use protocol::v1;
+use protocol::v1::{self, ruleset_result::Verdict};
 use tokio::time::Instant;
 use types::LeaseId;
 
-use crate::origin::Bucket;
+use crate::{
+    origin::Bucket,
+    pool::{FILE_BYTES_PER_INDEX_BYTE, Meter},
+};
 
 /// Number of shares in a slot.
 pub(super) const SHARES_PER_SLOT: u32 = 64;
@@ -22,8 +25,8 @@ const TIME_PER_SHARE: Duration = Duration::from_micros(31_250);
 const BYTES_PER_FILE: u64 = 512;
 /// Memory for an earlier finding.
 const BYTES_PER_FINDING: u64 = 4 << 10;
-/// A query reads about 1 byte of a content index for this many bytes of files.
-const FILE_BYTES_PER_INDEX_BYTE: u64 = 256;
+/// Memory for the identity of an archive member.
+const BYTES_PER_MEMBER: u64 = 256;
 /// Lower bound for the scanner time of a scan, so that a tiny segment does not predict that a large one takes no time.
 const MIN_SCANNER_TIME: Duration = Duration::from_millis(1);
 /// Maximum cost of a quick scan, and the time for which it predicts similar scans.
@@ -35,6 +38,7 @@ const MAX_GRANTS: usize = 16_384;
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Kind {
     tenant: String,
+    corpus: String,
     /// Each ruleset's ID, with the numbers of the version that the segment has and the version that it gets.
     versions: Vec<(u32, Option<u32>, Option<u32>)>,
     is_indexed: bool,
@@ -51,6 +55,7 @@ impl Kind {
         }
         Self {
             tenant: key.map(|key| key.tenant.clone()).unwrap_or_default(),
+            corpus: key.map(|key| key.name.clone()).unwrap_or_default(),
             versions,
             is_indexed: job.index_format != 0,
             is_full_rescan: job.is_full_rescan,
@@ -71,21 +76,52 @@ impl Size {
     }
 }
 
+/// The needs of a completed scan that its grant does not show.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Needs {
+    scanner_time: Duration,
+    /// Number of archive members whose identities were in memory.
+    members: u64,
+}
+
+impl Needs {
+    /// Returns the needs of a scan, or `None` if it failed for a ruleset. A failure predicts nothing about other scans.
+    pub(super) fn of_completed(results: &[v1::RulesetResult], meter: &Meter) -> Option<Self> {
+        let is_completed = results.iter().all(|result| matches!(result.verdict, Some(Verdict::Done(_))));
+        is_completed.then(|| Self { scanner_time: meter.scanner_time(), members: meter.members() })
+    }
+}
+
 #[derive(Debug)]
 struct QuickScan {
     ended_at: Instant,
     size: Size,
-    scanner_time: Duration,
+    needs: Needs,
 }
 
 impl QuickScan {
     /// Returns the shares for the scanner time that a similar scan of this `size` is expected to take.
     fn time_shares(&self, size: Size) -> u64 {
-        let micros = self.scanner_time.max(MIN_SCANNER_TIME).as_micros();
+        let micros = self.needs.scanner_time.max(MIN_SCANNER_TIME).as_micros();
         let scaled = |new: u64, old: u64| micros * u128::from(new) / u128::from(old.max(1));
         let expected = scaled(size.files, self.size.files).max(scaled(size.bytes, self.size.bytes));
         u64::try_from(expected.div_ceil(TIME_PER_SHARE.as_micros())).unwrap_or(u64::MAX)
     }
+
+    /// Returns the number of archive members that a similar segment of this `size` is expected to have.
+    fn members(&self, size: Size) -> u64 {
+        self.needs.members.saturating_mul(size.bytes) / self.size.bytes.max(1)
+    }
+}
+
+/// Returns the number of archive members in the segment's earlier results. A new ruleset has none.
+fn recorded_members(job: &v1::ScanJob) -> u64 {
+    let mut most = 0;
+    for archives in job.targets.iter().filter_map(|target| target.archives.as_ref()) {
+        let listed = archives.listed.iter().map(|archive| archive.members);
+        most = most.max(listed.fold(archives.members, u64::saturating_add));
+    }
+    most
 }
 
 /// Predicts which scans are light from the scans that have just ended.
@@ -111,12 +147,14 @@ impl LightJobs {
         }
     }
 
-    /// Records the end of a scan. Its `cost` is its `scanner_time` plus the time that it waited for storage.
-    pub(super) fn record_scan(&mut self, lease: LeaseId, cost: Duration, scanner_time: Duration, now: Instant) {
+    /// Records the end of a scan. Its `cost` is its scanner time plus the time that it waited for storage.
+    pub(super) fn record_scan(&mut self, lease: LeaseId, cost: Duration, needs: Option<Needs>, now: Instant) {
         let Some((kind, size)) = self.granted.remove(&lease) else { return };
         self.quick_scans.retain(|other, scan| *other != kind && now - scan.ended_at <= QUICK);
-        if cost <= QUICK {
-            self.quick_scans.insert(kind, QuickScan { ended_at: now, size, scanner_time });
+        if let Some(needs) = needs
+            && cost <= QUICK
+        {
+            self.quick_scans.insert(kind, QuickScan { ended_at: now, size, needs });
         }
     }
 
@@ -130,8 +168,9 @@ impl LightJobs {
         let similar = self.quick_scans.get(&Kind::new(job)).filter(|scan| now - scan.ended_at <= QUICK)?;
         let size = Size::new(job)?;
         let findings: u64 = job.targets.iter().map(|target| u64::from(target.prior_findings)).sum();
-        let memory =
-            size.files * BYTES_PER_FILE + findings * BYTES_PER_FINDING + size.bytes / FILE_BYTES_PER_INDEX_BYTE;
+        let members = recorded_members(job).max(similar.members(size));
+        let rest = size.files * BYTES_PER_FILE + findings * BYTES_PER_FINDING + size.bytes / FILE_BYTES_PER_INDEX_BYTE;
+        let memory = members.saturating_mul(BYTES_PER_MEMBER).saturating_add(rest);
         let shares = memory.div_ceil(BYTES_PER_SHARE).max(similar.time_shares(size)).max(1);
         u32::try_from(shares).ok().filter(|shares| *shares < SHARES_PER_SLOT)
     }
@@ -159,9 +198,14 @@ mod tests {
     }
 
     fn record(jobs: &mut LightJobs, grant: &v1::Grant, cost: Duration, scanner_ms: u64, now: Instant) {
+        let needs = Needs { scanner_time: Duration::from_millis(scanner_ms), members: 0 };
+        record_needs(jobs, grant, cost, Some(needs), now);
+    }
+
+    fn record_needs(jobs: &mut LightJobs, grant: &v1::Grant, cost: Duration, needs: Option<Needs>, now: Instant) {
         let lease = LeaseId::from(v1::LeaseId::default());
         jobs.record_grant(lease, grant);
-        jobs.record_scan(lease, cost, Duration::from_millis(scanner_ms), now);
+        jobs.record_scan(lease, cost, needs, now);
     }
 
     fn after_quick_scan(url: &str, grant: &v1::Grant, scanner_ms: u64, now: Instant) -> LightJobs {
@@ -186,6 +230,35 @@ mod tests {
     }
 
     #[test]
+    fn job_takes_shares_for_its_recorded_or_expected_archive_members() {
+        let now = Instant::now();
+        let plain = scan(64, 64, 0);
+        let mut jobs = after_quick_scan(BUCKET, &plain, 0, now);
+        assert_eq!(jobs.shares(&plain, now), Some(1));
+        let listed = vec![v1::ListedArchive { members: 24_000, ..Default::default() }];
+        let archives = v1::SegmentArchives { members: 40_000, listed, ..Default::default() };
+        let jars = changed(plain.clone(), |job| job.targets[0].archives = Some(archives));
+        assert_eq!(jobs.shares(&jars, now), Some(16));
+
+        record_needs(&mut jobs, &plain, QUICK, Some(Needs { scanner_time: Duration::ZERO, members: 64_000 }), now);
+        assert_eq!(jobs.shares(&plain, now), Some(16));
+        assert_eq!(jobs.shares(&scan(128, 128, 0), now), Some(32));
+    }
+
+    #[test]
+    fn failed_scan_predicts_nothing() {
+        let now = Instant::now();
+        let grant = scan(1, 1, 0);
+        let done = Verdict::Done(v1::ScanDone::default());
+        for (verdict, shares) in [(done, Some(1)), (Verdict::Hindered("no answer".to_owned()), None)] {
+            let mut jobs = after_quick_scan(BUCKET, &grant, 0, now);
+            let results = [v1::RulesetResult { verdict: Some(verdict), ..Default::default() }];
+            record_needs(&mut jobs, &grant, QUICK, Needs::of_completed(&results, &Meter::default()), now);
+            assert_eq!(jobs.shares(&grant, now), shares);
+        }
+    }
+
+    #[test]
     fn job_that_scans_takes_shares_for_its_expected_time() {
         let now = Instant::now();
         let jobs = after_quick_scan(BUCKET, &scan(512, 32, 0), 250, now);
@@ -206,10 +279,14 @@ mod tests {
     fn scan_predicts_only_those_of_its_kind() {
         let now = Instant::now();
         let ours = scan(1, 1, 0);
-        let key = Some(v1::Key { tenant: "red".to_owned(), name: "files".to_owned() });
+        let corpus = |tenant: &str, name: &str| {
+            let key = Some(v1::Key { tenant: tenant.to_owned(), name: name.to_owned() });
+            Some(v1::CorpusRef { key, ..Default::default() })
+        };
         let version = Some(v1::VersionRef { number: 2, ..Default::default() });
         for other in [
-            changed(ours.clone(), |job| job.corpus = Some(v1::CorpusRef { key, ..Default::default() })),
+            changed(ours.clone(), |job| job.corpus = corpus("red", "")),
+            changed(ours.clone(), |job| job.corpus = corpus("", "files")),
             changed(ours.clone(), |job| job.targets[0].ruleset_id = 7),
             changed(ours.clone(), |job| job.targets[0].from.clone_from(&version)),
             changed(ours.clone(), |job| job.targets[0].to.clone_from(&version)),

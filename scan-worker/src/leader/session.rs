@@ -30,7 +30,7 @@ use super::{
     clock,
     connect::{Stream, connect, wait_until_silent},
     ledger::{Ledger, Request},
-    light_jobs::LightJobs,
+    light_jobs::{LightJobs, Needs},
 };
 
 /// Delay between rounds of connection attempts. An election takes a few hundred milliseconds.
@@ -148,8 +148,8 @@ impl Handle {
         meter: &Meter,
         elapsed: Duration,
     ) -> RequestOutcome {
-        self.request(Request::Settle { lease, results, cost: meter.cost(elapsed), scanner_time: meter.scanner_time() })
-            .await
+        let needs = Needs::of_completed(&results, meter);
+        self.request(Request::Settle { lease, results, cost: meter.cost(elapsed), needs }).await
     }
 
     /// Commits a listing's new segments and gone files. Sets the message's lease and request number.
@@ -531,8 +531,8 @@ impl Session {
                 },
                 command = self.commands.recv() => match command {
                     Some(Command::Request(request, reply)) => {
-                        if let Request::Settle { lease, cost, scanner_time, .. } = &request {
-                            self.light_jobs.record_scan(*lease, *cost, *scanner_time, Instant::now());
+                        if let Request::Settle { lease, cost, needs, .. } = &request {
+                            self.light_jobs.record_scan(*lease, *cost, *needs, Instant::now());
                         }
                         let (number, message) = self.ledger.request(request);
                         self.waiting.insert(number, reply);

@@ -1,4 +1,4 @@
-//! Limits how many jobs work on large segments, or fill a findings budget, at once.
+//! Limits how many jobs work on large segments, read much of a content index, or fill a findings budget, at once.
 //!
 //! A job holds its segment's content index and findings in memory, and both grow with the files that it reads. With
 //! 4 GiB of files, building or merging a content index of 4% takes about 350 MB.
@@ -10,6 +10,15 @@ use types::SegmentDescriptor;
 
 use crate::stall::Queueing;
 
+/// A query may read 1 byte of a content index for this many bytes of files without a reservation. Most need no more.
+pub const FILE_BYTES_PER_INDEX_BYTE: u64 = 256;
+/// Room in each slot for queries that read more of an index, in MiB. A larger query takes all of one slot's room.
+const INDEX_MIB_PER_SLOT: u32 = 64;
+/// Room for each scanner's scans without a findings budget, in KiB. It leaves most of the download buffer to live scans.
+const SHORT_SCAN_KIB_PER_SCANNER: usize = 8 << 10;
+/// The part of that room which a file takes in addition to its size. It limits the files, and so their findings.
+const KIB_PER_FILE: u64 = 128;
+
 /// A worker's memory for the segments of its jobs.
 #[derive(Clone, Debug)]
 pub struct SegmentMemory {
@@ -19,6 +28,10 @@ pub struct SegmentMemory {
     spare: Arc<Semaphore>,
     /// One findings budget for each of the worker's slots.
     findings: Arc<Semaphore>,
+    /// Room for the rows of content indexes, in MiB.
+    index_rows: Arc<Semaphore>,
+    /// Room for scans without a findings budget, in KiB.
+    short_scans: Arc<Semaphore>,
 }
 
 /// A share of [`SegmentMemory`], which is released when this is dropped.
@@ -32,8 +45,33 @@ impl SegmentMemory {
     /// scanners then work on one segment while the index of another is written.
     pub fn new(scanners: u32) -> Self {
         let segments = 1 + (scanners as usize).saturating_sub(2).div_ceil(8);
-        let large = Arc::new(Semaphore::new(segments * SegmentDescriptor::MAX_SCALE));
-        Self { large, spare: Arc::new(Semaphore::new(1)), findings: Arc::new(Semaphore::new(scanners as usize + 1)) }
+        let slots = scanners as usize + 1;
+        let room = |units| Arc::new(Semaphore::new(units));
+        Self {
+            large: room(segments * SegmentDescriptor::MAX_SCALE),
+            spare: room(1),
+            findings: room(slots),
+            index_rows: room(slots * INDEX_MIB_PER_SLOT as usize),
+            short_scans: room(scanners as usize * SHORT_SCAN_KIB_PER_SCANNER),
+        }
+    }
+
+    /// Waits until a query may read all of a content index that has this size.
+    ///
+    /// A job must hold no other permit meanwhile.
+    pub async fn reserve_index(&self, index_bytes: u64) -> MemoryPermit {
+        // The rows are in memory twice: in the responses and in the index.
+        let mib = u32::try_from(index_bytes.saturating_mul(2).div_ceil(1 << 20)).unwrap_or(u32::MAX);
+        let _queueing = Queueing::start();
+        let permit = Arc::clone(&self.index_rows).acquire_many_owned(mib.min(INDEX_MIB_PER_SLOT)).await;
+        MemoryPermit { _permit: permit.ok() }
+    }
+
+    /// Returns room to scan this many files and bytes without a findings budget, if it is free.
+    pub fn try_reserve_short_scan(&self, files: usize, bytes: u64) -> Option<MemoryPermit> {
+        let kib = u32::try_from(files as u64 * KIB_PER_FILE + bytes.div_ceil(1 << 10)).ok()?;
+        let permit = Arc::clone(&self.short_scans).try_acquire_many_owned(kib).ok()?;
+        Some(MemoryPermit { _permit: Some(permit) })
     }
 
     /// Waits until a job may fill its findings budget. That takes time only while jobs share slots.
@@ -85,6 +123,26 @@ mod tests {
         assert_eq!(held.len(), 3);
         held.pop();
         assert!(reserve().is_some());
+    }
+
+    #[test]
+    fn queries_of_whole_indexes_share_the_room_of_the_slots() {
+        for (index_mib, queries) in [(1, 96), (10, 9), (164, 3)] {
+            let memory = SegmentMemory::new(2);
+            let reserve = || memory.reserve_index(index_mib << 20).now_or_never();
+            let held: Vec<_> = std::iter::from_fn(reserve).take(999).collect();
+            assert_eq!(held.len(), queries, "{index_mib} MiB");
+        }
+    }
+
+    #[test]
+    fn short_scans_are_limited_by_their_files_and_bytes() {
+        for (files, bytes, scans) in [(1, 0, 128), (16, 0, 8), (16, 4 << 20, 2)] {
+            let memory = SegmentMemory::new(2);
+            let reserve = || memory.try_reserve_short_scan(files, bytes);
+            let held: Vec<_> = std::iter::from_fn(reserve).take(999).collect();
+            assert_eq!(held.len(), scans, "{files} files, {bytes} bytes");
+        }
     }
 
     #[test]

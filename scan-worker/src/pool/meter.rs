@@ -27,6 +27,8 @@ struct Totals {
     scanned_bytes: u64,
     /// The furthest position in each container that has no result yet.
     positions: BTreeMap<FileOrdinal, u64>,
+    /// Number of archive members whose identities the job has loaded.
+    members: u64,
 }
 
 impl Meter {
@@ -37,6 +39,15 @@ impl Meter {
 
     pub fn scanner_time(&self) -> Duration {
         self.0.locked().scanners
+    }
+
+    pub fn set_members(&self, members: u64) {
+        self.0.locked().members = members;
+    }
+
+    /// Returns the number of archive members whose identities the job has loaded.
+    pub fn members(&self) -> u64 {
+        self.0.locked().members
     }
 
     pub fn add_time_in_pool(&self, time: Duration) {

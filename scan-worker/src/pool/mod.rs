@@ -42,7 +42,7 @@ pub use costs::Costs;
 pub use draft_costs::DraftCosts;
 pub use files::SegmentFiles;
 pub use findings_budget::FindingsBudget;
-pub use memory::{MemoryPermit, SegmentMemory};
+pub use memory::{FILE_BYTES_PER_INDEX_BYTE, MemoryPermit, SegmentMemory};
 pub use meter::Meter;
 pub use program::{AnalyzedRules, Program, ProgramKey};
 pub use reuse::{Reuse, ReusedFile, Round};

@@ -49,6 +49,11 @@ impl SegmentIdentities {
     pub(super) async fn new(stored: Option<StoredIdentities>, hashes: Option<Hashes>) -> Result<Self, Error> {
         Ok(Self { known: align(stored.as_ref(), hashes).await?, stored })
     }
+
+    /// Returns the number of archive members in the stored rows.
+    pub(super) fn members(&self) -> u64 {
+        self.known.files.iter().flatten().map(|identity| identity.contents.members().len() as u64).sum()
+    }
 }
 
 impl IdentityUpdate {

@@ -134,8 +134,9 @@ impl Runner {
         let Some(hashes) = files.hashes.as_ref().filter(|_| !queries.iter().all(Query::selects_everything)) else {
             return Ok(None);
         };
+        let memory = Some(self.pool.memory());
         let (candidates, index) =
-            read::query(self.inputs.store(), &job.segment.manifest, job.index_format, files, queries).await?;
+            read::query(self.inputs.store(), &job.segment.manifest, job.index_format, files, queries, memory).await?;
         let excluded = |(PreparedTarget { target, parts, .. }, candidates): (&PreparedTarget, BTreeSet<_>)| {
             let adds_units = parts.delta.adds_units();
             let with_hash = files.ordinals().filter(|file| adds_units && hashes.get(*file).is_some());

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use content_index::{FORMAT, Fetch, Index, Query, Selection, Signature};
+use content_index::{FORMAT, Fetch, Index, Query, ROWS, Selection, Signature};
 use engine::FileVars;
 use futures::{StreamExt as _, stream};
 use store::{Store, keys};
@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use types::{Digest, FileOrdinal};
 
 use super::{Error, rows::RowPlanner, trust};
-use crate::pool::SegmentFiles;
+use crate::pool::{FILE_BYTES_PER_INDEX_BYTE, SegmentFiles, SegmentMemory};
 
 /// Minimum size of the first read of a content index. For a small segment, this read covers the whole index.
 const FIRST_READ_BYTES: usize = 256 << 10;
@@ -39,7 +39,7 @@ pub(crate) async fn candidates(
 ) -> Result<Vec<BTreeSet<FileOrdinal>>, Error> {
     let mut format = FORMAT;
     loop {
-        match query(store, manifest, format, files, queries.clone()).await {
+        match query(store, manifest, format, files, queries.clone(), None).await {
             Err(error) if error.is_not_found() && format > 1 => format -= 1,
             queried => return queried.map(|(candidates, _)| candidates),
         }
@@ -86,12 +86,15 @@ pub(crate) async fn signatures(
 }
 
 /// Like [`candidates`], for the index in `format`. Also returns the index.
+///
+/// A query that needs many rows first waits for room in `memory`, because its job may share a slot with many others.
 pub(super) async fn query(
     store: &Store,
     manifest: &Digest,
     format: u32,
     files: &SegmentFiles,
     queries: Vec<Query>,
+    memory: Option<&SegmentMemory>,
 ) -> Result<(Vec<BTreeSet<FileOrdinal>>, Index), Error> {
     let (object, entries) = (Object { store, key: keys::index(format, manifest) }, &files.manifest.files);
     let mut index = open(store, manifest, format, files).await?;
@@ -102,6 +105,9 @@ pub(super) async fn query(
     let (sizes, row) = (files.sizes(), index.byte_range(&(0..1)));
     let large_bytes = (files.scale() > 1).then(|| total_bytes(files));
     let (mut planner, mut rounds) = (RowPlanner::new(row.end - row.start, large_bytes), ROUNDS.into_iter());
+    let unreserved_bytes = total_bytes(files) / FILE_BYTES_PER_INDEX_BYTE;
+    let mut fetched_bytes = 0;
+    let mut permit = None;
     let selections = loop {
         let (inputs, round) = (Arc::clone(&inputs), rounds.next());
         let selections;
@@ -116,6 +122,13 @@ pub(super) async fn query(
         let runs = planner.runs(&missing);
         if !planner.is_worthwhile(&runs, &excludable) {
             break selections;
+        }
+        fetched_bytes += runs.iter().map(|run| planner.bytes(run)).sum::<u64>();
+        if let Some(memory) = memory
+            && fetched_bytes > unreserved_bytes
+            && permit.is_none()
+        {
+            permit = Some(memory.reserve_index(planner.bytes(&(0..ROWS))).await);
         }
         let largest = runs.iter().map(|run| planner.bytes(run)).max().unwrap_or(1);
         object.load(&mut index, runs, usize::try_from(CONCURRENT_BYTES / largest).unwrap_or(usize::MAX)).await?;

@@ -61,6 +61,11 @@ impl Model {
         {
             return None;
         }
+        let has_new_files = self.versions.get(&(key.1, entry.version)).is_some_and(|row| {
+            let scope = self.scope(Horizon::new(since.max(row.version.put_at)), QuietRules::All, key);
+            scope.is_none_or(|scope| !scope.later.is_empty())
+        });
+        entry.live = has_new_files || self.corpora[&key.0].created_at >= since;
         entry.plan = Some(Arc::new(plan));
         Some(self.with_unscanned(key.0, entry, unscanned))
     }

@@ -49,10 +49,8 @@ impl Model {
 
     pub(super) fn record_arrivals(&mut self, corpus: CorpusId, added: &[SegmentOrdinal]) {
         let tenant = &self.corpora[&corpus].key.tenant;
-        let mut own = self.rulesets.values().filter(|row| row.key.tenant == *tenant);
-        let is_needed = own.any(|row| row.report.is_some() || row.query.is_some() || !row.quiet_versions.is_empty());
         let is_triaged = self.triage.has_lifecycle && self.triage.tenants.contains_key(tenant);
-        if is_triaged || (is_needed && self.has_quiet_format()) {
+        if is_triaged || self.has_quiet_format() {
             for segment in added {
                 self.arrivals.insert((corpus, *segment), [(0, Some(self.now))].into());
             }

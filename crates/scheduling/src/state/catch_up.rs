@@ -83,9 +83,19 @@ impl State {
             entry.findings?;
             entry.corpus_url.clear();
         }
+        entry.live = is_live(ruleset, corpus, &entry, since);
         Arc::make_mut(entry.plan.get_or_insert_default()).found_since = Some(since);
         Some(entry)
     }
+}
+
+/// Returns whether an entry's recent findings may be those of new files, which a retrohunt's summary must not replace.
+fn is_live(ruleset: &Ruleset, corpus: &Corpus, entry: &OutboxEntry, since: Timestamp) -> bool {
+    if corpus.created_at >= since {
+        return true;
+    }
+    let Some(version) = ruleset.version(entry.version) else { return false };
+    !Horizon::new(since.max(version.put_at)).later_files(corpus, entry.segment).is_empty()
 }
 
 /// Returns whether a hunt's result of `version` may have recent findings that were meant to send no alert, from rules

@@ -9,7 +9,7 @@ use types::{
 
 use super::State;
 use crate::{
-    LifecycleFlags, Pin, ScanDone, Target,
+    LifecycleFlags, Pin, QUIET_FORMAT, ScanDone, Target,
     lifecycle::{Chains, steps_of},
 };
 
@@ -67,12 +67,14 @@ impl State {
         }
     }
 
-    /// Records the arrival of the segments from `first` onward, if it may follow a resolution or a quiet version.
+    /// Records the arrival of the segments from `first` onward.
+    ///
+    /// A resolution, a quiet version and a destination that starts in the past each compare it with their own time.
+    /// Before log format 16, only resolutions exist.
     pub(super) fn record_arrivals(&mut self, id: CorpusId, first: SegmentOrdinal) {
         let now = self.now;
-        let is_needed =
-            |tenant: &Tenant| (self.has_lifecycle && self.triage.contains_key(tenant)) || self.needs_arrivals(tenant);
-        if self.corpus(id).is_some_and(|corpus| is_needed(&corpus.key.tenant))
+        let is_triaged = |tenant: &Tenant| self.has_lifecycle && self.triage.contains_key(tenant);
+        if self.corpus(id).is_some_and(|corpus| self.format >= QUIET_FORMAT || is_triaged(&corpus.key.tenant))
             && let Some(corpus) = self.corpus_mut(id)
         {
             corpus.stamp_arrivals(first, now);

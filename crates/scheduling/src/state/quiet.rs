@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use types::{
-    CorpusId, CorpusSelection, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant,
+    CorpusId, CorpusSelection, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal,
     lifecycle::{AlertPlan, QuietRules, QuietScope},
 };
 
 use super::{State, malformed};
-use crate::{AcceptedLosses, Acknowledgement, Event, Horizon, QUIET_FORMAT, Rejection, Stamp, Target, VersionPush};
+use crate::{AcceptedLosses, Acknowledgement, Event, Horizon, Rejection, Stamp, Target, VersionPush};
 
 impl State {
     pub(super) fn push_version(
@@ -87,12 +87,6 @@ impl State {
             }
         }
         Some(Horizon { at, first_listing_at })
-    }
-
-    /// Returns whether a tenant has a ruleset that must tell existing files from later ones.
-    pub(super) fn needs_arrivals(&self, tenant: &Tenant) -> bool {
-        let mut own = self.rulesets().map(|(_, ruleset)| ruleset).filter(|ruleset| ruleset.key.tenant == *tenant);
-        self.format >= QUIET_FORMAT && own.any(|ruleset| ruleset.is_search() || !ruleset.quiet_versions.is_empty())
     }
 
     /// Returns the findings of a new result that quiet versions cover. `remembered` has the rules that stayed quiet in

@@ -1,8 +1,8 @@
 //! Quiet versions, and the files that arrive after the answer of a query or a report.
 
 use types::{
-    CorpusId, CorpusSelection, Digest, Exception, FileOrdinal, LeaseId, RulesetId, RulesetVersion, SegmentDescriptor,
-    SegmentOrdinal, Tenant, Timestamp,
+    CorpusId, CorpusSelection, DestinationSpec, Digest, Exception, FileOrdinal, LeaseId, RulesetId, RulesetVersion,
+    SegmentDescriptor, SegmentOrdinal, Tenant, Timestamp,
     lifecycle::{IDENTITY_NAMESPACE, QuietRules},
 };
 
@@ -562,15 +562,18 @@ fn activated_report_alerts_for_hashes_in_a_corpus_that_was_deleted_during_its_an
     assert_eq!(alerting(&scenario, (0, 0), &[IDENTITY_NAMESPACE]), [IDENTITY_NAMESPACE]);
 }
 
-/// Replaces the destination with one that starts at `since`. Returns the rules that alert in each segment's first file.
-fn catch_up(scenario: &mut Scenario, since: Timestamp) -> Vec<(u32, Vec<&'static str>)> {
+/// Deletes the destination and adds it again with `command`, whose effect the model must share.
+fn replace_destination(scenario: &mut Scenario, command: Command) {
     scenario.accept(Command::Alerts(AlertCommand::Delete { key: destination_key("hook") }));
-    let command = put_destination_since("hook", since);
     let mut model = Model::from_state(&scenario.state);
     scenario.accept(command.clone());
     model.apply(scenario.log.last().unwrap().0, command);
     assert_eq!(model.differences(&scenario.state), Vec::<String>::new());
+}
 
+/// Replaces the destination with one that starts at `since`. Returns the rules that alert in each segment's first file.
+fn catch_up(scenario: &mut Scenario, since: Timestamp) -> Vec<(u32, Vec<&'static str>)> {
+    replace_destination(scenario, put_destination_since("hook", since));
     let mut alerts = Vec::new();
     for entry in scenario.entries() {
         assert_eq!(entry.plan.unwrap().found_since, Some(since));
@@ -617,4 +620,40 @@ fn late_destination_gets_no_findings_of_a_quiet_version_whose_rules_are_forgotte
     scan_with(&mut scenario, RULES, 0, &found(1, 4, &[]));
 
     assert_eq!(catch_up(&mut scenario, since), []);
+}
+
+#[test]
+fn late_destination_gets_the_unscanned_files_that_arrived_after_its_start() {
+    let mut scenario = listed();
+    scenario.push("rules", &["first"]);
+    let timed_out = found(0, 0, &[(3, Exception::TimedOut)]);
+    scan_with(&mut scenario, RULES, 0, &timed_out);
+    scenario.wait_ms(1);
+    let since = scenario.now();
+    scenario.list(CORPUS, &[10]);
+    scan_with(&mut scenario, RULES, 2, &timed_out);
+
+    let spec = Box::new(DestinationSpec { unscanned: true, ..destination_spec() });
+    let key = destination_key("hook");
+    let put = AlertCommand::Put { key, spec, by: "ada".to_owned(), approve: true, since: Some(since) };
+    replace_destination(&mut scenario, Command::Alerts(put));
+    let unscanned: Vec<_> = scenario.entries().into_iter().map(|entry| (entry.segment.0, entry.unscanned)).collect();
+    assert_eq!(unscanned, [(2, vec![(FileOrdinal(3), Exception::TimedOut)])]);
+}
+
+#[test]
+fn late_destination_gets_live_alerts_for_new_files_and_new_corpora() {
+    let mut scenario = hunted();
+    let since = scenario.now();
+    scenario.push("rules", &["second"]);
+    scan_with(&mut scenario, RULES, 0, &found(1, 1, &[]));
+    scenario.list(CORPUS, &[10]);
+    scan_with(&mut scenario, RULES, 2, &found(1, 1, &[]));
+
+    let created_at = scenario.state.corpus(CORPUS).unwrap().created_at;
+    for (since, expected) in [(since, [(0, false), (2, true)]), (created_at, [(0, true), (2, true)])] {
+        replace_destination(&mut scenario, put_destination_since("hook", since));
+        let live: Vec<_> = scenario.entries().iter().map(|entry| (entry.segment.0, entry.live)).collect();
+        assert_eq!(live, expected);
+    }
 }

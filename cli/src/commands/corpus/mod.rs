@@ -46,14 +46,16 @@ pub enum Command {
     #[command(after_help = "\
 Its findings and receipts are no longer shown, but findings that someone works on stay in the inbox until they are \
 closed. If you add it again, all its files are rescanned. In Kubernetes, delete the Corpus resource instead, or the \
-operator recreates the corpus. The results of a deleted Corpus are kept for a while, and this command deletes them at \
-once.
+operator recreates the corpus. The results of a deleted Corpus are kept for a while, and --kept deletes them at once.
 
 Example:
   dragnet corpus remove programs")]
     Remove {
         /// Name of the corpus
         name: Name,
+        /// Delete only the kept results of a deleted Corpus, and leave a current corpus with that name
+        #[arg(long)]
+        kept: bool,
     },
     /// Upload a directory to object storage, for use as a corpus
     Upload(upload::Args),
@@ -105,7 +107,8 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Set(args) => save::set(args, ctx).await,
         Command::List => list(ctx).await,
         Command::Show { name } => show(&name, ctx).await,
-        Command::Remove { name } => removal::remove(&name, ctx).await,
+        Command::Remove { name, kept: false } => removal::remove(&name, ctx).await,
+        Command::Remove { name, kept: true } => removal::discard_kept(&name, ctx).await,
         Command::Upload(args) => upload::run(args, ctx).await,
         Command::Release(args) => release::run(args, ctx).await,
         Command::Releases { name } => release::list(&name, ctx).await,

@@ -1,6 +1,6 @@
 //! `dragnet corpus remove`, and the notes about deleted corpora whose results are kept.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use protocol::v1;
 use types::Name;
 
@@ -11,23 +11,38 @@ use crate::{
 
 /// Removes a corpus. If only kept results have the name, deletes those.
 pub(super) async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
-    let (message, suspended) = if ctx.cluster.corpus(name).await?.is_some() {
+    if ctx.cluster.corpus(name).await?.is_some() {
         let suspended = ctx.cluster.delete_corpus(name).await?.suspended;
-        (format!("removed corpus {name} and ended its hunts"), suspended)
-    } else if ctx.cluster.discard_kept_results(name).await? {
-        (format!("deleted the kept results of corpus {name}"), Vec::new())
-    } else {
+        return report(name, &format!("removed corpus {name} and ended its hunts"), &suspended, ctx);
+    }
+    if !ctx.cluster.discard_kept_results(name).await? {
         return Err(client::Error::NoSuchCorpus(name.clone()).into());
-    };
+    }
+    report_discarded(name, ctx)
+}
+
+/// Deletes the kept results that have the name, and never a current corpus.
+pub(super) async fn discard_kept(name: &Name, ctx: &mut Context) -> Result<()> {
+    if !ctx.cluster.discard_kept_results(name).await? {
+        bail!("no deleted corpus named {name} has kept results; `dragnet corpus list` shows those that do");
+    }
+    report_discarded(name, ctx)
+}
+
+fn report_discarded(name: &Name, ctx: &mut Context) -> Result<()> {
+    report(name, &format!("deleted the kept results of corpus {name}"), &[], ctx)
+}
+
+fn report(name: &Name, message: &str, suspended: &[String], ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() {
         return ctx.out.value(&serde_json::json!({ "name": name, "removed": true, "suspended": suspended }));
     }
     ctx.out.line(format!("{message}; its files were not deleted"))?;
-    approval::report_suspended(&suspended, ctx)
+    approval::report_suspended(suspended, ctx)
 }
 
 /// Returns a deleted corpus's name.
-pub(super) fn name_of(deleted: &v1::DeletedCorpus) -> &str {
+pub(crate) fn name_of(deleted: &v1::DeletedCorpus) -> &str {
     deleted.key.as_ref().map_or("", |key| &key.name)
 }
 

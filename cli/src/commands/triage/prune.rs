@@ -14,7 +14,10 @@ use serde_json::json;
 
 use super::{change::in_batches, print, read_decisions};
 use crate::{
-    commands::{Context, corpus::removal::describe},
+    commands::{
+        Context,
+        corpus::removal::{describe, name_of},
+    },
     render::{one_line, plural},
 };
 
@@ -124,7 +127,10 @@ async fn unlisted(cluster: &Cluster, mut ids: HashSet<FindingId>) -> Result<Hash
 /// Fails if a deleted corpus may return with findings, which no pass lists.
 async fn ensure_nothing_is_kept(cluster: &Cluster) -> Result<()> {
     match cluster.list_corpora().await?.deleted.first() {
-        Some(deleted) => bail!("{}; try again then, or delete them with `dragnet corpus remove`", describe(deleted)),
+        Some(deleted) => {
+            let name = name_of(deleted);
+            bail!("{}; try again then, or delete them with `dragnet corpus remove --kept {name}`", describe(deleted))
+        }
         None => Ok(()),
     }
 }

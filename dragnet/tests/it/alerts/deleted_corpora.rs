@@ -153,6 +153,21 @@ fn kept_results_expire_or_are_removed() {
 }
 
 #[test]
+fn removing_kept_results_leaves_a_current_corpus_with_their_name() {
+    let fixture = Fixture::start();
+    fixture.hunt();
+    fixture.delete_corpus(DAY_MS).unwrap();
+    fs::create_dir(fixture.cluster.dir.path().join("moved")).unwrap();
+    fixture.ok("corpus add files moved");
+    assert!(fixture.ok("corpus list").contains("are kept until"));
+
+    assert!(fixture.ok("corpus remove --kept files").contains("deleted the kept results"));
+    fixture.fails("corpus remove --kept files", "no deleted corpus named files");
+    let listed = fixture.ok("corpus list");
+    assert!(listed.contains("/moved") && !listed.contains("are kept until"), "{listed}");
+}
+
+#[test]
 fn kept_results_move_with_their_tenant() {
     let site = start_site();
     site.ok("tenant pin default a");

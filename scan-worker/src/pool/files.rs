@@ -1,6 +1,7 @@
 //! Access to a segment's files during a scan.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     fs::{File, Metadata},
     os::unix::fs::MetadataExt as _,
@@ -23,6 +24,10 @@ use crate::{
 
 /// Fixed overhead of opening a file and reporting its result, as an equivalent number of scanned bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
+/// Size from which a file can leave the other scanners idle for a noticeable time, if its scan starts last.
+const LONG_FILE_BYTES: u64 = 16 << 20;
+/// An archive takes at least this many times as long as a plain file of its size.
+const ARCHIVE_SLOWDOWN: u64 = 16;
 
 /// The files of one segment, and their location.
 #[derive(Clone, Debug)]
@@ -293,6 +298,22 @@ impl SegmentFiles {
     pub(super) fn weight(&self, file: FileOrdinal) -> u64 {
         let size = self.size(file);
         FILE_WEIGHT.saturating_add(if size <= self.max_opened_bytes() { size } else { 0 })
+    }
+
+    /// Moves the local files that take long to the front, longest first, so that the scanners finish together.
+    ///
+    /// The others keep their order, which is usually that on the disk. Objects keep theirs for the download buffer, and
+    /// an oversized file would only delay all others.
+    pub(super) fn put_long_files_first(&self, files: &mut [FileOrdinal]) {
+        if !matches!(self.source, Origin::Directory(_)) {
+            return;
+        }
+        let knows_archives = self.unpack.is_some() && !self.plain_files.is_empty();
+        files.sort_by_cached_key(|&file| {
+            let is_archive = knows_archives && !self.plain_files.contains(&file);
+            let work = self.size(file).saturating_mul(if is_archive { ARCHIVE_SLOWDOWN } else { 1 });
+            Reverse(if work >= LONG_FILE_BYTES && self.is_scanned_whole(file) { work } else { 0 })
+        });
     }
 
     pub(super) fn path(&self, file: FileOrdinal) -> Vec<u8> {

@@ -103,6 +103,25 @@ fn task_without_files_ends_at_once() {
 }
 
 #[test]
+fn long_files_and_known_archives_start_first() {
+    let entry = |mib: u64| FileEntry { key: b"file".to_vec(), size: mib << 20, etag: String::new() };
+    let manifest = Arc::new(Manifest { files: [1, 20, 3, 200, 40, 2].map(entry).into(), discriminator: 0 });
+    let source = Origin::Directory(Source::open("file:///").unwrap());
+    let unpack = Some(Unpack::new(ArchiveLimits::DEFAULT, 100 << 20, Arc::default()));
+    let first_scan = SegmentFiles { unpack, ..SegmentFiles::new(source, manifest, None, 100 << 20) };
+    let update = SegmentFiles { plain_files: (0..5).map(FileOrdinal).collect(), ..first_scan.clone() };
+    for (files, expected) in [(first_scan, [4, 1, 0, 2, 3, 5]), (update, [4, 5, 1, 0, 2, 3])] {
+        let pool = pool();
+        let pass = Pass { pass_targets: Vec::new(), files: files.ordinals().collect() };
+        let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: Some(lease(1)), job: None };
+        let (task, _result) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());
+        pool.submit(task);
+        let order: Vec<_> = std::iter::from_fn(|| scan(&pool, true)).map(|(_, file)| file).collect();
+        assert_eq!(order, expected);
+    }
+}
+
+#[test]
 fn task_that_waits_for_memory_is_stolen_from_and_needs_signatures() {
     let (pool, content) = (pool(), [7; 100]);
     let entry = FileEntry { key: b"file".to_vec(), size: 100, etag: String::new() };

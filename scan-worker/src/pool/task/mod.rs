@@ -190,8 +190,9 @@ impl Task {
         let (done, result) = oneshot::channel();
         let mut work = VecDeque::new();
         let mut states = Vec::new();
-        for Pass { pass_targets, files } in passes.into_iter().filter(|pass| !pass.files.is_empty()) {
-            work.push_back(Work::Files { pass: states.len(), files: files.into() });
+        for Pass { pass_targets, files: mut queued } in passes.into_iter().filter(|pass| !pass.files.is_empty()) {
+            files.put_long_files_first(&mut queued);
+            work.push_back(Work::Files { pass: states.len(), files: queued.into() });
             states.push(PassState::new(pass_targets, &parts));
         }
         let mut state = State {

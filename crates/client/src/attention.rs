@@ -377,8 +377,8 @@ fn of_datasets(corpus: &v1::Corpus) -> Vec<AttentionItem> {
     let name = key_name(corpus.key.as_ref());
     let item = |v1::MissingDataset { dataset, workers }: &v1::MissingDataset| {
         let message = format!(
-            "corpus {name} is scanned without dataset {dataset}, so findings may be false; add the dataset to \
-             spec.datasets of the ScanWorker, or to --kv, for {}",
+            "corpus {name} is scanned without dataset {dataset}, so findings may be false; give it to {} with \
+             `dragnet up --dataset`, spec.datasets of the ScanWorker, or the worker's --kv",
             workers.join(", ")
         );
         let item = AttentionItem::new(AttentionKind::MissingDataset, name, message).repeating(dataset);

@@ -107,7 +107,11 @@ impl Sessions {
         let Opened { value, id, expires_at } = match self.key.open::<Link>(token, Timestamp::now()) {
             Ok(link) => link,
             Err(OpenError::Expired) => return Err(refuse("has expired")),
-            Err(OpenError::Invalid) => return Err(refuse("is incomplete or for another server")),
+            Err(OpenError::Invalid) => {
+                let message = "the login link is incomplete or for another server; get a new one with \
+                               `dragnet web login`, and give it the same `--dir` as `dragnet up`";
+                return Err(ApiError::unauthenticated(message).audited(Check::Login));
+            }
         };
         let Link { user, grant, session: max_lifetime, issued_at_ms } = value;
         let proof = Proof::Link { id, issued_at_ms, expires_at, max_lifetime };

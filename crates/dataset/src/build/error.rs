@@ -79,7 +79,7 @@ pub enum Error {
         file.display()
     )]
     SourceChanged { file: PathBuf },
-    #[error("the source has no rows; a version needs at least one key")]
+    #[error("the source has no rows; a version needs at least one key, so check the source, or stop using the dataset")]
     NoRows,
     #[error("failed to use {} for temporary files", path.display())]
     Temp { path: PathBuf, source: io::Error },

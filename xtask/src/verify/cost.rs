@@ -44,7 +44,7 @@ fn cost_of_step(step: Step) -> Cost {
 fn cost_of_prerequisite(prerequisite: Prerequisite) -> Cost {
     let (busy, waiting) = match prerequisite {
         Prerequisite::Tools => (420.0, 60.0),
-        Prerequisite::Release => (600.0, 0.0),
+        Prerequisite::Release => (1100.0, 0.0),
         Prerequisite::Fuzzer => (480.0, 0.0),
     };
     Cost { busy, waiting }

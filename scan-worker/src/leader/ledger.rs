@@ -40,7 +40,7 @@ pub(super) enum Request {
         lease: LeaseId,
         results: Vec<v1::RulesetResult>,
         cost: Duration,
-        /// What the job needed, or `None` if a ruleset has no result.
+        /// The needs of the job, or `None` if a ruleset has no result.
         needs: Option<light_jobs::Needs>,
     },
     Append {

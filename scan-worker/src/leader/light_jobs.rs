@@ -31,6 +31,10 @@ const BYTES_PER_MEMBER: u64 = 256;
 const MIN_SCANNER_TIME: Duration = Duration::from_millis(1);
 /// Maximum cost of a quick scan, and the time for which it predicts similar scans.
 const QUICK: Duration = Duration::from_millis(500);
+/// Minimum shares of a job while new files arrive. More jobs would keep the cores busy, and delay each step of an alert.
+const MIN_SHARES_NEAR_LIVE_JOBS: u64 = 16;
+/// Time after a live job in which further ones are expected.
+const LIVE_PERIOD: Duration = Duration::from_secs(2);
 /// Maximum number of remembered grants. Those that end without a result are forgotten only at this limit.
 const MAX_GRANTS: usize = 16_384;
 
@@ -131,6 +135,7 @@ pub(super) struct LightJobs {
     granted: BTreeMap<LeaseId, (Kind, Size)>,
     /// The latest scan of each kind, if that was quick.
     quick_scans: BTreeMap<Kind, QuickScan>,
+    last_live_grant: Option<Instant>,
 }
 
 impl LightJobs {
@@ -138,7 +143,10 @@ impl LightJobs {
         Self { has_remote_storage: Bucket::is_url(storage_url), ..Self::default() }
     }
 
-    pub(super) fn record_grant(&mut self, lease: LeaseId, grant: &v1::Grant) {
+    pub(super) fn record_grant(&mut self, lease: LeaseId, grant: &v1::Grant, now: Instant) {
+        if grant.in_live_slot || grant.is_live_scan {
+            self.last_live_grant = Some(now);
+        }
         let Some(v1::grant::Job::Scan(job)) = &grant.job else { return };
         let Some(size) = Size::new(job) else { return };
         self.granted.insert(lease, (Kind::new(job), size));
@@ -171,7 +179,9 @@ impl LightJobs {
         let members = recorded_members(job).max(similar.members(size));
         let rest = size.files * BYTES_PER_FILE + findings * BYTES_PER_FINDING + size.bytes / FILE_BYTES_PER_INDEX_BYTE;
         let memory = members.saturating_mul(BYTES_PER_MEMBER).saturating_add(rest);
-        let shares = memory.div_ceil(BYTES_PER_SHARE).max(similar.time_shares(size)).max(1);
+        let expects_live_jobs = self.last_live_grant.is_some_and(|at| now - at <= LIVE_PERIOD);
+        let min_shares = if expects_live_jobs { MIN_SHARES_NEAR_LIVE_JOBS } else { 1 };
+        let shares = memory.div_ceil(BYTES_PER_SHARE).max(similar.time_shares(size)).max(min_shares);
         u32::try_from(shares).ok().filter(|shares| *shares < SHARES_PER_SLOT)
     }
 }
@@ -204,7 +214,7 @@ mod tests {
 
     fn record_needs(jobs: &mut LightJobs, grant: &v1::Grant, cost: Duration, needs: Option<Needs>, now: Instant) {
         let lease = LeaseId::from(v1::LeaseId::default());
-        jobs.record_grant(lease, grant);
+        jobs.record_grant(lease, grant, now);
         jobs.record_scan(lease, cost, needs, now);
     }
 
@@ -243,6 +253,18 @@ mod tests {
         record_needs(&mut jobs, &plain, QUICK, Some(Needs { scanner_time: Duration::ZERO, members: 64_000 }), now);
         assert_eq!(jobs.shares(&plain, now), Some(16));
         assert_eq!(jobs.shares(&scan(128, 128, 0), now), Some(32));
+    }
+
+    #[test]
+    fn fewer_jobs_share_a_slot_while_new_files_arrive() {
+        let start = Instant::now();
+        let small = scan(1, 1, 0);
+        let mut jobs = LightJobs::new(BUCKET);
+        record(&mut jobs, &v1::Grant { is_live_scan: true, ..small.clone() }, QUICK, 0, start);
+        for (now, shares) in [(start + LIVE_PERIOD, 16), (start + LIVE_PERIOD * 2, 1)] {
+            record(&mut jobs, &small, QUICK, 0, now);
+            assert_eq!(jobs.shares(&small, now), Some(shares));
+        }
     }
 
     #[test]

@@ -638,7 +638,7 @@ impl Session {
         if !self.ledger.on_grant(lease.into(), grant.in_live_slot) {
             return None;
         }
-        self.light_jobs.record_grant(lease.into(), &grant);
+        self.light_jobs.record_grant(lease.into(), &grant, Instant::now());
         let shares = self.light_jobs.shares(&grant, Instant::now());
         let _ = self.events.send(Event::Granted(Box::new(grant))).await;
         self.ledger.share_slot(lease.into(), shares?)

@@ -81,8 +81,9 @@ fn wrong_passwords_that_pass_the_check_byte_are_skipped() {
         let zip = build(&format!("seq 100 > a; zip -q -{level} -P secret x.zip a; cat x.zip"));
         let unpacked = unpack_with(&zip, passwords(wrong().chain(["secret".to_owned()])));
         unpacked.assert_complete(&vec![("a".to_owned(), build("seq 100"))]);
+        assert_eq!(unpacked.report.expanded_bytes, build("seq 100").len() as u64);
         let locked = unpack_with(&zip, passwords(wrong()));
-        assert_eq!((locked.problems(), locked.names()), (vec![Encrypted], vec![]));
+        assert_eq!((locked.problems(), locked.names(), locked.report.expanded_bytes), (vec![Encrypted], vec![], 0));
     }
 }
 

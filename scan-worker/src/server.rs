@@ -639,7 +639,17 @@ async fn scan(
     let started = Instant::now();
     let for_all_targets = |verdict| give_up::results_of(&job, Some(verdict));
     let mut results = match (ScanJob::from_wire(lease, job.clone()), runners) {
-        (Ok(job), Ok(runners)) => Box::pin(runners.runner.run(&job, &meter, &cancel)).await,
+        (Ok(job), Ok(runners)) => {
+            let mut run = Box::pin(runners.runner.run(&job, &meter, &cancel));
+            tokio::select! {
+                biased;
+                results = &mut run => results,
+                () = meter.scans_ended() => {
+                    session.share_slot(lease);
+                    run.await
+                }
+            }
+        }
         (Err(error), _) => for_all_targets(v1::ruleset_result::Verdict::Failed(chain(&error))),
         (Ok(_), Err(reason)) => for_all_targets(v1::ruleset_result::Verdict::Hindered(reason)),
     };

@@ -62,7 +62,7 @@ pub use inputs::{Error as InputError, Inputs, RulesetCache};
 pub use on_demand::OnDemandFile;
 pub use request::{Corpus, ScanJob, Target};
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use download::Usage;
 use enrichment::Datasets;
@@ -118,7 +118,7 @@ impl From<Verdict> for Stop {
 struct Attempt<'a> {
     meter: &'a Meter,
     cancel: &'a CancellationToken,
-    /// Whether a short scan may start without a findings budget.
+    /// Whether a short scan may start without a findings budget, and a scan may return its budget before its hashes.
     may_defer_budget: bool,
     /// The downloads of the abandoned attempts.
     earlier_reads: &'a Usage,
@@ -240,8 +240,17 @@ impl Runner {
         let owner =
             TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease, job: Some(job.lease) };
         let reserve = self.reserve_findings(job, &files, &passes, may_defer_budget, meter);
-        let reservation = cancel.run_until_cancelled(reserve).await.ok_or(Stop::Cancelled)?;
-        let mut scanned = match self.scan_passes(owner, files, passes, prepared, lookups, cancel).await {
+        let mut reservation = cancel.run_until_cancelled(reserve).await.ok_or(Stop::Cancelled)?;
+        let mut scan = pin!(self.scan_passes(owner, files, passes, prepared, lookups, cancel));
+        let scanned = tokio::select! {
+            biased;
+            scanned = &mut scan => scanned,
+            () = meter.scans_ended(), if may_defer_budget => {
+                reservation.return_budget();
+                scan.await
+            }
+        };
+        let mut scanned = match scanned {
             Ok(scanned) => scanned,
             Err(ScanError::Cancelled) => return Err(Stop::Cancelled),
             Err(ScanError::Transient(reason)) => return Err(Verdict::Hindered(reason).into()),

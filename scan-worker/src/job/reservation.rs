@@ -2,7 +2,7 @@
 //!
 //! A scan of a few small files mostly waits for their downloads, and rarely finds much. If no findings budget is free,
 //! it starts without one, as far as there is room for such scans. If its findings then turn out to be large, the job
-//! drops them and starts again.
+//! drops them and starts again. So does a job that has returned its budget while it waited for hashes.
 
 use std::collections::BTreeSet;
 
@@ -30,15 +30,24 @@ pub(super) enum Reservation {
     Deferred {
         _room: MemoryPermit,
     },
+    /// The job has returned its budget.
+    Returned,
 }
 
 impl Reservation {
+    /// Lets another job use the budget. Call this only if the findings are known to be few.
+    pub(super) fn return_budget(&mut self) {
+        if let Self::Held(_) = self {
+            *self = Self::Returned;
+        }
+    }
+
     /// Returns the budget that a job with large findings holds until it has written them.
     pub(super) fn for_large_findings(self, memory: &SegmentMemory) -> Result<Option<MemoryPermit>, NeedsBudget> {
         match self {
             Self::Exempt => Ok(None),
             Self::Held(permit) => Ok(Some(permit)),
-            Self::Deferred { .. } => memory.try_reserve_findings().map(Some).ok_or(NeedsBudget),
+            Self::Deferred { .. } | Self::Returned => memory.try_reserve_findings().map(Some).ok_or(NeedsBudget),
         }
     }
 }
@@ -95,5 +104,17 @@ mod tests {
         assert!(Reservation::Exempt.for_large_findings(&memory).unwrap().is_none());
         drop(first);
         assert!(deferred().for_large_findings(&memory).unwrap().is_some());
+    }
+
+    #[test]
+    fn returned_budget_serves_another_job_and_must_be_free_for_large_findings() {
+        let memory = SegmentMemory::new(1);
+        let mut reservations = [(); 2].map(|()| Reservation::Held(memory.try_reserve_findings().unwrap()));
+        assert!(memory.try_reserve_findings().is_none());
+        reservations.iter_mut().for_each(Reservation::return_budget);
+        let _other_job = memory.try_reserve_findings().unwrap();
+
+        let [first, second] = reservations.map(|reservation| reservation.for_large_findings(&memory));
+        assert!(matches!((first, second), (Ok(Some(_)), Err(NeedsBudget))));
     }
 }

@@ -21,6 +21,8 @@ pub(super) struct PoolScan<'a> {
     /// The scale of the whole scan. Above 1, the first round reserves `memory`.
     pub(super) scale: usize,
     pub(super) memory: Option<MemoryPermit>,
+    /// Whether the job has no files to scan after the current call to [`Self::run`].
+    pub(super) is_last_run: bool,
 }
 
 impl PoolScan<'_> {
@@ -55,15 +57,23 @@ impl PoolScan<'_> {
         let passes = self.passes.iter().filter_map(|pass| pass.restricted_to(&round.to_scan)).collect();
         let parts = self.prepared.iter().map(|prepared| prepared.parts.clone()).collect();
         let reused = mem::take(&mut round.reused);
-        let (task, scanned) = Task::resume(self.owner.clone(), files, parts, passes, reused, earlier);
+        let (task, mut scanned) = Task::resume(self.owner.clone(), files, parts, passes, reused, earlier);
         let _cancel_on_drop = CancelOnDrop::new(self.pool, &task);
         if self.scale > 1 && self.memory.is_none() {
             self.pool.park(Arc::clone(&task));
             self.memory = Some(self.pool.reserve_memory(&task, self.scale).await);
         }
         round.start();
-        self.pool.submit(task);
-        let mut result = scanned.await.map_err(|_| ScanError::Cancelled)?;
+        self.pool.submit(Arc::clone(&task));
+        let result = tokio::select! {
+            biased;
+            result = &mut scanned => result,
+            () = task.scans_ended(), if self.is_last_run && round.is_last() => {
+                self.owner.meter.end_scans();
+                scanned.await
+            }
+        };
+        let mut result = result.map_err(|_| ScanError::Cancelled)?;
         match result.transient_failure.take() {
             Some(reason) => Err(ScanError::Transient(reason)),
             None => Ok(result),

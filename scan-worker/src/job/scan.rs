@@ -87,7 +87,15 @@ impl Runner {
         let mut result = TaskResult::new(findings_budget(files.scale(), prepared));
         // Adding archives to a content index rewrites all of it.
         let scale = if files.reindexed.is_empty() { files.scale_of(pending.iter().copied()) } else { files.scale() };
-        let mut scan = PoolScan { pool: &self.pool, owner: &owner, passes: &passes, prepared, scale, memory: None };
+        let mut scan = PoolScan {
+            pool: &self.pool,
+            owner: &owner,
+            passes: &passes,
+            prepared,
+            scale,
+            memory: None,
+            is_last_run: false,
+        };
         while !pending.is_empty() {
             let batch = if uses_enrichment {
                 self.enrich_round(&owner, &mut files, &pending, &mut lookups, cancel).await?
@@ -95,6 +103,7 @@ impl Runner {
                 std::mem::take(&mut pending)
             };
             pending.retain(|file| !batch.contains(file));
+            scan.is_last_run = pending.is_empty();
             let scanned = cancel.run_until_cancelled(Box::pin(scan.run(&mut files, batch, result))).await;
             result = scanned.ok_or(ScanError::Cancelled)??;
             lookups.retain_members(&members_with_hits(&result));

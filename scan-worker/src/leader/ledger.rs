@@ -153,12 +153,15 @@ impl Ledger {
         self.light.values().sum::<u32>().div_ceil(light_jobs::SHARES_PER_SLOT) as usize
     }
 
-    /// Records that a newly granted scan is light. Returns a request for another job if it fits into the slots of other
-    /// light jobs.
+    /// Records that a running scan is light, unless it has no whole ordinary slot. Returns a request for another job if
+    /// it fits into the slots of other light jobs.
     pub(super) fn share_slot(&mut self, lease: LeaseId, shares: u32) -> Option<Message> {
+        if !self.holding.contains(&lease) || self.in_live_slots.contains(&lease) || self.light.contains_key(&lease) {
+            return None;
+        }
         let before = self.light_slots();
-        let is_new = self.light.insert(lease, shares).is_none();
-        (is_new && self.light_slots() == before).then_some(Message::Ask(v1::Ask { jobs: 1 }))
+        self.light.insert(lease, shares);
+        (self.light_slots() == before && !self.draining).then_some(Message::Ask(v1::Ask { jobs: 1 }))
     }
 
     /// Records that a job has stopped running. Returns whether to request another in its place.
@@ -374,6 +377,20 @@ mod tests {
         assert_eq!(asks, [1, 0, 0, 0, 1, 0, 0]);
         assert_eq!([8, 9].map(|index| ledger.release(lease(index)).is_some()), [false, true]);
         assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 1);
+    }
+
+    #[test]
+    fn only_a_job_with_a_whole_ordinary_slot_can_share_it() {
+        let mut ledger = Ledger::new("w".to_owned(), String::new(), 3);
+        ledger.welcome(FIRST);
+        for (index, in_live_slot) in [(1, false), (2, false), (3, false), (4, true)] {
+            ledger.on_grant(lease(index), in_live_slot);
+        }
+        let asks = [1, 2, 2, 4, 5].map(|index| ledger.share_slot(lease(index), 1).is_some());
+        assert_eq!(asks, [false, true, false, false, false]);
+        assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 1);
+        ledger.drain();
+        assert_eq!(ledger.share_slot(lease(3), 1), None);
     }
 
     #[test]

@@ -3,6 +3,9 @@
 //! A quick scan spends most of its time waiting for a bucket, so one job per scanner would leave the scanners idle. A
 //! light job takes shares of a slot for its expected memory or scanner time, whichever needs more. Slow scans take
 //! whole slots, or a worker would hold jobs that others could start sooner.
+//!
+//! A scan also becomes light once it waits only for its hashes. A large file may be alone in its segment, so the files
+//! that fill the [lanes](hashing::Lanes) must come from more jobs than there are slots.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -128,11 +131,27 @@ fn recorded_members(job: &v1::ScanJob) -> u64 {
     most
 }
 
+/// Returns the memory that a scan needs for its inputs, with the identities of this many archive members.
+fn memory(job: &v1::ScanJob, size: Size, members: u64) -> u64 {
+    let findings: u64 = job.targets.iter().map(|target| u64::from(target.prior_findings)).sum();
+    let rest = size.files * BYTES_PER_FILE + findings * BYTES_PER_FINDING + size.bytes / FILE_BYTES_PER_INDEX_BYTE;
+    members.saturating_mul(BYTES_PER_MEMBER).saturating_add(rest)
+}
+
+/// A scan that has not reported a result.
+#[derive(Debug)]
+struct RunningScan {
+    kind: Kind,
+    size: Size,
+    /// The memory for its inputs, as far as its grant shows it.
+    memory: u64,
+}
+
 /// Predicts which scans are light from the scans that have just ended.
 #[derive(Debug, Default)]
 pub(super) struct LightJobs {
     has_remote_storage: bool,
-    granted: BTreeMap<LeaseId, (Kind, Size)>,
+    granted: BTreeMap<LeaseId, RunningScan>,
     /// The latest scan of each kind, if that was quick.
     quick_scans: BTreeMap<Kind, QuickScan>,
     last_live_grant: Option<Instant>,
@@ -149,7 +168,8 @@ impl LightJobs {
         }
         let Some(v1::grant::Job::Scan(job)) = &grant.job else { return };
         let Some(size) = Size::new(job) else { return };
-        self.granted.insert(lease, (Kind::new(job), size));
+        let memory = memory(job, size, recorded_members(job));
+        self.granted.insert(lease, RunningScan { kind: Kind::new(job), size, memory });
         if self.granted.len() > MAX_GRANTS {
             self.granted.pop_first();
         }
@@ -157,7 +177,7 @@ impl LightJobs {
 
     /// Records the end of a scan. Its `cost` is its scanner time plus the time that it waited for storage.
     pub(super) fn record_scan(&mut self, lease: LeaseId, cost: Duration, needs: Option<Needs>, now: Instant) {
-        let Some((kind, size)) = self.granted.remove(&lease) else { return };
+        let Some(RunningScan { kind, size, .. }) = self.granted.remove(&lease) else { return };
         self.quick_scans.retain(|other, scan| *other != kind && now - scan.ended_at <= QUICK);
         if let Some(needs) = needs
             && cost <= QUICK
@@ -175,13 +195,19 @@ impl LightJobs {
         }
         let similar = self.quick_scans.get(&Kind::new(job)).filter(|scan| now - scan.ended_at <= QUICK)?;
         let size = Size::new(job)?;
-        let findings: u64 = job.targets.iter().map(|target| u64::from(target.prior_findings)).sum();
         let members = recorded_members(job).max(similar.members(size));
-        let rest = size.files * BYTES_PER_FILE + findings * BYTES_PER_FINDING + size.bytes / FILE_BYTES_PER_INDEX_BYTE;
-        let memory = members.saturating_mul(BYTES_PER_MEMBER).saturating_add(rest);
+        self.shares_for(memory(job, size, members), similar.time_shares(size), now)
+    }
+
+    /// Like [`Self::shares`], for a running scan that needs no more scanner time.
+    pub(super) fn shares_after_scans(&self, lease: LeaseId, now: Instant) -> Option<u32> {
+        self.shares_for(self.granted.get(&lease)?.memory, 0, now)
+    }
+
+    fn shares_for(&self, memory: u64, time_shares: u64, now: Instant) -> Option<u32> {
         let expects_live_jobs = self.last_live_grant.is_some_and(|at| now - at <= LIVE_PERIOD);
         let min_shares = if expects_live_jobs { MIN_SHARES_NEAR_LIVE_JOBS } else { 1 };
-        let shares = memory.div_ceil(BYTES_PER_SHARE).max(similar.time_shares(size)).max(min_shares);
+        let shares = memory.div_ceil(BYTES_PER_SHARE).max(time_shares).max(min_shares);
         u32::try_from(shares).ok().filter(|shares| *shares < SHARES_PER_SLOT)
     }
 }
@@ -264,6 +290,21 @@ mod tests {
         for (now, shares) in [(start + LIVE_PERIOD, 16), (start + LIVE_PERIOD * 2, 1)] {
             record(&mut jobs, &small, QUICK, 0, now);
             assert_eq!(jobs.shares(&small, now), Some(shares));
+        }
+    }
+
+    #[test]
+    fn running_scan_that_waits_for_hashes_takes_shares_for_its_memory() {
+        let now = Instant::now();
+        let lease = LeaseId::from(v1::LeaseId::default());
+        let mut jobs = LightJobs::new("file:///storage");
+        for (grant, shares) in
+            [(scan(1, 200, 0), Some(1)), (scan(4_096, 256, 2_560), Some(13)), (scan(1, 1, 16_384), None)]
+        {
+            jobs.record_grant(lease, &grant, now);
+            assert_eq!((jobs.shares(&grant, now), jobs.shares_after_scans(lease, now)), (None, shares));
+            jobs.record_scan(lease, QUICK, None, now);
+            assert_eq!(jobs.shares_after_scans(lease, now), None);
         }
     }
 

@@ -128,6 +128,7 @@ enum Command {
     Request(Request, oneshot::Sender<RequestOutcome>),
     /// A best-effort message, dropped while disconnected.
     Send(Message),
+    ShareSlot(LeaseId),
     Release(LeaseId),
     Drain,
     Goodbye(oneshot::Sender<()>),
@@ -209,6 +210,11 @@ impl Handle {
 
     pub async fn piece_done(&self, done: v1::PieceDone) {
         let _ = self.commands.send(Command::Send(Message::PieceDone(done))).await;
+    }
+
+    /// Makes a scan that waits only for hashes [light](super::light_jobs). It keeps its slot if the queue is full.
+    pub fn share_slot(&self, lease: LeaseId) {
+        let _ = self.commands.try_send(Command::ShareSlot(lease));
     }
 
     /// Frees the slot of a job that lost its lease and ended without a result.
@@ -441,7 +447,7 @@ impl Session {
                         let (number, _) = self.ledger.request(request);
                         self.waiting.insert(number, reply);
                     }
-                    Some(Command::Send(_)) => {}
+                    Some(Command::Send(_) | Command::ShareSlot(_)) => {}
                     Some(Command::Release(lease)) => drop(self.ledger.release(lease)), // the next stream requests jobs
                     Some(Command::Drain) => self.ledger.drain(),
                     Some(Command::Goodbye(ack)) if self.ledger.has_leases() => {
@@ -540,6 +546,13 @@ impl Session {
                         send(&outbox, message).await
                     }
                     Some(Command::Send(message)) => send(&outbox, message).await,
+                    Some(Command::ShareSlot(lease)) => {
+                        let shares = self.light_jobs.shares_after_scans(lease, Instant::now());
+                        match shares.and_then(|shares| self.ledger.share_slot(lease, shares)) {
+                            Some(ask) => send(&outbox, ask).await,
+                            None => Ok(()),
+                        }
+                    }
                     Some(Command::Release(lease)) => match self.ledger.release(lease) {
                         Some(message) => send(&outbox, message).await,
                         None => Ok(()),

@@ -123,23 +123,24 @@ impl FindingsBudget {
         self.hits.remove(&target);
     }
 
-    /// Returns whether the new findings and `members` listed archive members take little memory.
-    pub(super) fn is_barely_used(&self, members: usize) -> bool {
-        self.bytes + members * HIT_BYTES <= UNRESERVED_BYTES
+    /// Returns whether the new findings take little memory, even with `other_bytes` more.
+    pub(super) fn is_barely_used(&self, other_bytes: usize) -> bool {
+        self.bytes + other_bytes <= UNRESERVED_BYTES
+    }
+
+    /// Returns the memory for `hits` before truncation, and for this many listed archive members.
+    pub(super) fn bytes_for(hits: &[Hit], members: usize) -> usize {
+        hits.iter().map(hit_bytes).sum::<usize>() + members * HIT_BYTES
     }
 
     /// Charges `hit` to the budget, truncating it if it does not fit.
     pub(crate) fn fit(&mut self, hit: &mut Hit) {
-        let matches = memory_for(hit.matches.iter().map(|found| found.pattern.len() + found.data.len()));
-        if !self.matches.take(&hit.namespace, &hit.rule, matches) && hit.matches.len() > 1 {
+        self.bytes += hit_bytes(hit);
+        if !self.matches.take(&hit.namespace, &hit.rule, match_bytes(hit)) && hit.matches.len() > 1 {
             hit.matches = hit.matches.drain(..1).collect();
             hit.truncated = true;
         }
-        let tags = hit.tags.iter().map(String::len);
-        let metadata = hit.metadata.iter().map(entry_bytes);
-        let rule = memory_for(tags.chain(metadata));
-        self.bytes += HIT_BYTES + matches + rule + hit.member.as_deref().map_or(0, path_bytes);
-        if !self.rules.take(&hit.namespace, &hit.rule, rule) {
+        if !self.rules.take(&hit.namespace, &hit.rule, rule_bytes(hit)) {
             let mut allowance = ESSENTIAL_BYTES;
             let mut fits =
                 |bytes: usize| allowance.checked_sub(ENTRY_BYTES + bytes).map(|rest| allowance = rest).is_some();
@@ -150,6 +151,19 @@ impl FindingsBudget {
             hit.truncated = true;
         }
     }
+}
+
+fn hit_bytes(hit: &Hit) -> usize {
+    HIT_BYTES + match_bytes(hit) + rule_bytes(hit) + hit.member.as_deref().map_or(0, path_bytes)
+}
+
+fn match_bytes(hit: &Hit) -> usize {
+    memory_for(hit.matches.iter().map(|found| found.pattern.len() + found.data.len()))
+}
+
+/// Returns the memory for a hit's tags and metadata.
+fn rule_bytes(hit: &Hit) -> usize {
+    memory_for(hit.tags.iter().map(String::len).chain(hit.metadata.iter().map(entry_bytes)))
 }
 
 fn entry_bytes((name, value): &(String, MetadataValue)) -> usize {
@@ -222,7 +236,7 @@ mod tests {
     fn many_matches_or_members_need_a_reservation() {
         let mut budget = FindingsBudget::default();
         budget.fit(&mut Hit { metadata: Vec::new(), ..hit(0) });
-        assert!(budget.is_barely_used(1_024) && !budget.is_barely_used(2_048));
+        assert!(budget.is_barely_used(1_024 * HIT_BYTES) && !budget.is_barely_used(2_048 * HIT_BYTES));
         budget.fit(&mut Hit { metadata: Vec::new(), ..hit(1) });
         assert!(!budget.is_barely_used(0));
     }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use types::{FileOrdinal, Lock as _};
 
 /// Accounting for one job. Clones share the same totals.
@@ -29,6 +30,7 @@ struct Totals {
     positions: BTreeMap<FileOrdinal, u64>,
     /// Number of archive members whose identities the job has loaded.
     members: u64,
+    scans_ended: CancellationToken,
 }
 
 impl Meter {
@@ -48,6 +50,17 @@ impl Meter {
     /// Returns the number of archive members whose identities the job has loaded.
     pub fn members(&self) -> u64 {
         self.0.locked().members
+    }
+
+    /// Records that the job has scanned all of its files with few findings, and waits only for their hashes.
+    pub fn end_scans(&self) {
+        self.0.locked().scans_ended.cancel();
+    }
+
+    /// Waits for [`Self::end_scans`], which most jobs never call.
+    pub async fn scans_ended(&self) {
+        let ended = self.0.locked().scans_ended.clone();
+        ended.cancelled().await;
     }
 
     pub fn add_time_in_pool(&self, time: Duration) {

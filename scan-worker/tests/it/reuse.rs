@@ -173,6 +173,46 @@ async fn first_scan_of_a_bucket_in_lanes_stores_the_three_hashes() {
 }
 
 #[tokio::test]
+async fn jobs_that_wait_only_for_hashes_share_a_slot_and_return_it() {
+    let fixture = Fixture::new(&["--hash-lanes", "always"]).await;
+    let slots = fixture.leader.until("a request for jobs", |state| (state.credits > 0).then_some(state.credits)).await;
+    let rules = fixture.rules(1, MARKER_RULE).await;
+    // A file of this size is hashed in several turns, and each turn takes the longest files.
+    let size = 9 << 20;
+    let mut hunts = Vec::new();
+    let mut expected = Vec::new();
+    for number in 0..8 {
+        let host = format!("h{number}");
+        fs::create_dir(fixture.path(&host)).unwrap();
+        let contents = [format!("{}find me", " ".repeat(size + number)), host.clone()];
+        fixture.write(&format!("{host}/large"), &contents[0]);
+        fixture.write(&format!("{host}/small"), &contents[1]);
+        expected.push(contents.map(|content| OnePass::hash(content.as_bytes(), true, &|| ())));
+    }
+
+    // Only a job that shares its slot with another asks for no job in its place.
+    let mut attempt = 0;
+    eventually("two jobs have shared a slot", async || {
+        attempt += 1;
+        hunts.clear();
+        for number in 0..expected.len() {
+            let mut hunt = Hunt::of_host(&fixture, "default", &format!("h{number}"), attempt).await;
+            hunt.corpus().id = attempt;
+            hunts.push(hunt);
+        }
+        assert_eq!(scan_all(&fixture, &mut hunts, &rules).await, (8, 0));
+        fixture.leader.state().settled.values().any(|settle| settle.ask == 0)
+    })
+    .await;
+
+    assert_eq!(fixture.leader.state().credits, slots);
+    for (hunt, expected) in hunts.iter().zip(expected) {
+        let stored: Vec<_> = hunt.identities(&fixture).await.into_iter().map(|(hashes, _)| hashes).collect();
+        assert_eq!(stored, expected);
+    }
+}
+
+#[tokio::test]
 async fn first_scan_reuses_findings_identities_and_signatures_within_a_corpus() {
     let fixture = Fixture::new(&[]).await;
     write_hosts(&fixture);

@@ -18,6 +18,13 @@ use crate::{
     pool::{Task, reuse::SizeClaim, scanners::InFlight},
 };
 
+/// Time after which a small file is overdue.
+const MIN_WAIT: Duration = Duration::from_secs(2);
+/// A larger file gets more time, as if its lane advanced at this rate. A busy one is about 3 times as fast.
+const MIN_LANE_BYTES_PER_SECOND: u64 = 64 << 20;
+/// Time after which any file is overdue. Its likely copies wait for twice as long.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+
 /// A file with its scan's result, and the progress of its hashes.
 #[derive(Debug)]
 pub(in crate::pool) struct Unhashed(Box<State>);
@@ -59,6 +66,7 @@ impl Unhashed {
             panic!("a deferred file has a fingerprint");
         };
         let reuse = context.task.files.reuse.as_ref().expect("only a job that caches results defers hashes");
+        context.task.add_unhashed(&outcome);
         Self(Box::new(State {
             corpus: reuse.corpus,
             scanned: cacheable.fingerprint,
@@ -83,8 +91,10 @@ impl Unhashed {
         self.0.corpus
     }
 
-    pub(super) fn age(&self) -> Duration {
-        self.0.scanned_at.elapsed()
+    /// Returns whether the file should no longer wait for others to fill the lanes. Later scans may add none.
+    pub(super) fn is_overdue(&self) -> bool {
+        let wait = MIN_WAIT + Duration::from_secs(self.size() / MIN_LANE_BYTES_PER_SECOND);
+        self.0.scanned_at.elapsed() >= wait.min(MAX_WAIT)
     }
 
     pub(super) fn is_download(&self) -> bool {
@@ -143,6 +153,7 @@ impl Unhashed {
     /// Passes the file's context and its complete result to `record`. Call this once a read has left no blocks.
     pub(super) fn finish(self, lanes: Lanes, record: impl FnOnce(InFlight, Result<ScanOutcome, Changed>)) {
         let State { context, mut outcome, scanned, claim, chunk, hashed, partial, fingerprinter, error, .. } = *self.0;
+        context.task.remove_unhashed(&outcome);
         let result = match error {
             Some(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(Changed),
             Some(_) => Ok(ScanOutcome::Unreadable),

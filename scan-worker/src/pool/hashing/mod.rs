@@ -16,7 +16,7 @@ mod turn;
 pub(super) use file::{Changed, Unhashed};
 pub(super) use turn::Turn;
 
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, thread, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, thread};
 
 use download::Buffer;
 use hashing::{LANES, Lanes};
@@ -28,8 +28,6 @@ use crate::stall::Call;
 
 /// Maximum number of bytes that a turn hashes in one lane. That takes about 40 ms, like a batch of scans.
 const TURN_BYTES: u64 = 4 << 20;
-/// Time after which a file no longer waits for others to fill the lanes. Later scans may add none.
-const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// The scanned files that wait for their hashes.
 ///
@@ -79,7 +77,7 @@ impl Backlog {
 
     /// Returns the corpus of a file that has waited too long.
     pub(super) fn overdue(&self) -> Option<Due> {
-        let file = self.files.iter().find(|file| file.age() >= MAX_WAIT && file.task().may_start())?;
+        let file = self.files.iter().find(|file| file.is_overdue() && file.task().may_start())?;
         Some(Due { corpus: file.corpus(), min_files: 1 })
     }
 

@@ -10,11 +10,12 @@ use std::{
 
 use corpus::{FileEntry, Manifest, Source};
 use download::Buffer;
+use futures::FutureExt as _;
 use hashing::{BLOCK_BYTES, LANES, Lanes};
 use scanner::{
     driver::WatchedFile,
     one_pass::OnePass,
-    wire::{Cacheable, FINGERPRINT_CHUNK_BYTES as CHUNK, ScanOutcome},
+    wire::{Cacheable, FINGERPRINT_CHUNK_BYTES as CHUNK, Hit, ScanOutcome},
 };
 use tempfile::TempDir;
 use testkit::{Rng, eventually};
@@ -91,6 +92,10 @@ impl Scene {
 
     /// Scans the job's next ready file, and leaves out its hashes.
     fn scan_file(&self, job: &Job) -> Unhashed {
+        self.scan_file_with_hits(job, Vec::new())
+    }
+
+    fn scan_file_with_hits(&self, job: &Job, hits: Vec<Hit>) -> Unhashed {
         let Batch { task, pass, pass_targets, program, files, .. } = job.task.take_batch(ONE_FILE).unwrap();
         let [file] = files[..] else { panic!("{files:?}") };
         let key = &job.task.files.manifest.files[file.0 as usize].key;
@@ -113,7 +118,7 @@ impl Scene {
         let outcome = ScanOutcome::Scanned {
             size: content.len() as u64,
             hashes: None,
-            hits: Vec::new(),
+            hits,
             rule_failures: Vec::new(),
             unpacked: None,
             output: Vec::new(),
@@ -260,6 +265,32 @@ fn fewer_files_than_lanes_wait_only_while_their_corpus_has_ready_files() {
     scene.run_turn(&mut hashed);
     let expected: Hashed = first.expected.into_iter().chain(second.expected).collect();
     assert_eq!(hashed, expected);
+}
+
+#[test]
+fn scans_end_once_all_files_wait_for_hashes_and_cannot_fill_the_lanes() {
+    let scene = Scene::new();
+    let have_ended = |job: &Job| job.task.scans_ended().now_or_never().is_some();
+    let few = scene.submit(1, CORPUS, &[1024, 2048, 3072]);
+    scene.scan(&few, 1);
+    assert!(!have_ended(&few), "files are queued");
+    let in_scanner = few.task.take_batch(ONE_FILE).unwrap();
+    scene.scan(&few, 1);
+    assert!(!have_ended(&few), "a file is being scanned");
+    scene.pool.queue.give_back(in_scanner);
+    scene.scan(&few, 1);
+    assert!(have_ended(&few));
+
+    let many = scene.submit(2, CORPUS, &[1024; LANES]);
+    scene.scan(&many, LANES);
+    assert!(!have_ended(&many));
+
+    let noisy = scene.submit(3, CORPUS, &[1024; 5]);
+    let (namespace, rule, metadata, matches, member) = Default::default();
+    let tags = vec!["t".repeat(220 << 10)];
+    let hit = Hit { part: 0, namespace, rule, tags, metadata, matches, truncated: false, member };
+    let _files = [(); 5].map(|()| scene.scan_file_with_hits(&noisy, vec![hit.clone()]));
+    assert!(!have_ended(&noisy), "the findings will need a budget");
 }
 
 #[test]

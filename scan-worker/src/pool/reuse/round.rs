@@ -112,6 +112,11 @@ impl Round {
         true
     }
 
+    /// Returns whether no file waits for a later round.
+    pub fn is_last(&self) -> bool {
+        self.deferred.is_empty()
+    }
+
     /// Records that the round's scan no longer waits for memory.
     pub fn start(&self) {
         self.claim.has_memory.store(true, Ordering::Relaxed);

@@ -108,6 +108,10 @@ struct State {
     /// The groups of files that other workers have stolen, oldest first.
     steals: Vec<Steal>,
     in_flight: usize,
+    /// The part of `in_flight` that has been scanned, and waits for its hashes.
+    unhashed: usize,
+    /// The memory that the findings of those files will take.
+    unhashed_bytes: usize,
     /// Number of member hashes in `result`.
     member_hashes: usize,
     /// The number of times that each file was scanned again because reading it for its hashes had failed.
@@ -202,6 +206,8 @@ impl Task {
             held_space: HeldSpace::default(),
             steals: Vec::new(),
             in_flight: 0,
+            unhashed: 0,
+            unhashed_bytes: 0,
             member_hashes: 0,
             read_retries: BTreeMap::new(),
             result: earlier,
@@ -418,6 +424,7 @@ impl Task {
         {
             let _ = done.send(std::mem::take(&mut state.result));
         }
+        self.report_end_of_scans(state);
     }
 }
 

@@ -67,11 +67,16 @@ impl TaskResult {
 
     /// Returns whether a job may hold this result without reserving a findings budget.
     pub fn is_small(&self) -> bool {
+        self.is_small_with(0)
+    }
+
+    /// Like [`Self::is_small`], after results with `pending_bytes` of findings have been added.
+    pub(super) fn is_small_with(&self, pending_bytes: usize) -> bool {
         let members = self.results.iter().map(|result| {
             let FileOutcome::Scanned { archive: Some(archive), .. } = &result.outcome else { return 0 };
             archive.members.len()
         });
-        self.budget.is_barely_used(members.sum())
+        self.budget.is_barely_used(FindingsBudget::bytes_for(&[], members.sum()) + pending_bytes)
     }
 
     /// Returns all hits, each with its file.

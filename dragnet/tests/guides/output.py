@@ -1,8 +1,28 @@
 """Compares a command's output with what a guide shows, ignoring the parts that differ between runs."""
 
-import getpass
+import os
+import pwd
 import re
 
+
+def account_name() -> str:
+    """Returns the name that Dragnet gives this process's account. Like Dragnet, it ignores `$USER`."""
+    try:
+        return pwd.getpwuid(os.geteuid()).pw_name
+    except KeyError:
+        return f"number {os.geteuid()}"
+
+
+def user_pattern(account: str) -> str:
+    """Returns a pattern for an account in Dragnet's output.
+
+    An account such as `ci_user` is not a valid user name, so it also appears as `ci-user-3f2a9c81d07e`.
+    """
+    label = re.sub(r"[^a-z0-9]+", lambda gap: "." if gap[0].startswith(".") else "-", account.lower()).strip(".-")
+    return rf"\b(?:{re.escape(label)}-[0-9a-f]{{12}}|{re.escape(account)})\b"
+
+
+USER = user_pattern(account_name())
 NUMBER = r"\d+(?:\.\d+)?"
 VARIABLE = {
     "time": r"\b20\d\d-\d\d-\d\d(?:[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z?)?|\b\d\d:\d\d:\d\d\b|\b1\d{9}(?:\d{3})?\b",
@@ -10,7 +30,7 @@ VARIABLE = {
     "rate": r"\b[\d,]+(?:\.\d+)? (?:[KMG]i)?(?:B|files)/s",
     "port": r"(?<=127\.0\.0\.1:)\d+",
     "version": r"\b\d+\.\d+\.\d+(?![.\d])(?<!127\.0\.0)",
-    "user": rf"\b(?:you|root|{re.escape(getpass.getuser())})\b",
+    "user": rf"\b(?:you|root)\b|{USER}",
     # Hexadecimal IDs, and tokens. A SHA-256 is the same in every run, so it is compared.
     "id": r"\b(?=[0-9a-f]*\d)[0-9a-f]{7,40}\b|(?<![\w-])(?=[\w-]*[A-Z])(?=[\w-]*\d)[\w-]{40,}",
 }

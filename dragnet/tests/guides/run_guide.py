@@ -4,7 +4,6 @@ CONTRIBUTING.md describes the format. `tests/it/guides.rs` calls this for each g
 """
 
 import argparse
-import getpass
 import re
 import signal
 import sys
@@ -13,7 +12,7 @@ import time
 from pathlib import Path
 
 from machine import TIMEOUT_S, Machine
-from output import compare, with_real_ids
+from output import USER, compare, with_real_ids
 from page import GuideError, Step, parse, with_output
 
 CLUSTER_IS_READY = ["...", "Ctrl-C stops it...", "..."]
@@ -121,8 +120,7 @@ def main() -> int:
             machine.stop()
 
     if args.update:
-        user = rf"\b{re.escape(getpass.getuser())}\b"
-        outputs = [(step, re.sub(user, "you", output)) for step, output in runner.differences]
+        outputs = [(step, re.sub(USER, "you", output)) for step, output in runner.differences]
         args.page.write_text(with_output(page, outputs))
         print(f"updated the output of {len(outputs)} commands")
     else:

@@ -1,12 +1,13 @@
 """Checks that the runner rejects a wrong guide, and ignores only what differs between runs."""
 
+import re
 import subprocess
 import sys
 import tempfile
 import unittest
 from pathlib import Path
 
-from output import compare, with_real_ids
+from output import compare, user_pattern, with_real_ids
 
 
 def run(page: str, *flags: str) -> tuple[int, str, str]:
@@ -39,6 +40,13 @@ class Comparison(unittest.TestCase):
         assert compare(["a", "b"], "b\na\n", unordered=True) == {}
         assert compare(["a", "a"], "b\na\n", unordered=True) is None
         assert compare(["a"], "b\na\n", unordered=True) is None
+
+    def test_account_matches_the_user_name_that_is_derived_from_it(self) -> None:
+        for account, label in [("ci_user", "ci-user"), ("Jane.Doe", "jane.doe"), ("number 1234", "number-1234")]:
+            pattern = user_pattern(account)
+            assert re.fullmatch(pattern, account)
+            assert re.fullmatch(pattern, f"{label}-3f2a9c81d07e")
+            assert not re.fullmatch(pattern, "other-3f2a9c81d07e")
 
     def test_later_commands_get_the_real_ids(self) -> None:
         ids = compare(["id 0123abcd4567"], "id 9876fedc5432\n")

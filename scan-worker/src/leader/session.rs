@@ -212,7 +212,9 @@ impl Handle {
         let _ = self.commands.send(Command::Send(Message::PieceDone(done))).await;
     }
 
-    /// Makes a scan that waits only for hashes [light](super::light_jobs). It keeps its slot if the queue is full.
+    /// Lets a scan that waits only for hashes share its slot with other jobs.
+    ///
+    /// Drops the request if the queue is full. The scan then keeps its whole slot, which costs only speed.
     pub fn share_slot(&self, lease: LeaseId) {
         let _ = self.commands.try_send(Command::ShareSlot(lease));
     }

@@ -25,6 +25,11 @@ const MIN_LANE_BYTES_PER_SECOND: u64 = 64 << 20;
 /// Time after which any file is overdue. Its likely copies wait for twice as long.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
+/// Returns the time after which a file of this size is overdue.
+pub(super) fn allowed_wait(size: u64) -> Duration {
+    (MIN_WAIT + Duration::from_secs(size / MIN_LANE_BYTES_PER_SECOND)).min(MAX_WAIT)
+}
+
 /// A file with its scan's result, and the progress of its hashes.
 #[derive(Debug)]
 pub(in crate::pool) struct Unhashed(Box<State>);
@@ -93,8 +98,7 @@ impl Unhashed {
 
     /// Returns whether the file should no longer wait for others to fill the lanes. Later scans may add none.
     pub(super) fn is_overdue(&self) -> bool {
-        let wait = MIN_WAIT + Duration::from_secs(self.size() / MIN_LANE_BYTES_PER_SECOND);
-        self.0.scanned_at.elapsed() >= wait.min(MAX_WAIT)
+        self.0.scanned_at.elapsed() >= allowed_wait(self.size())
     }
 
     pub(super) fn is_download(&self) -> bool {

@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use testkit::{Rng, eventually};
 use types::{ContentHashes, CorpusId, Digest, FileOrdinal, LeaseId, Lock as _, Tenant};
 
-use super::{Changed, Due, TURN_BYTES, Turn, Unhashed};
+use super::{Changed, Due, TURN_BYTES, Turn, Unhashed, file::allowed_wait};
 use crate::{
     origin::Origin,
     pool::{
@@ -265,6 +265,11 @@ fn fewer_files_than_lanes_wait_only_while_their_corpus_has_ready_files() {
     scene.run_turn(&mut hashed);
     let expected: Hashed = first.expected.into_iter().chain(second.expected).collect();
     assert_eq!(hashed, expected);
+}
+
+#[test]
+fn larger_file_is_overdue_later_up_to_a_limit() {
+    assert_eq!([1, 63, 64, 200, 4_096].map(|mib| allowed_wait(mib << 20).as_secs()), [2, 2, 3, 5, 5]);
 }
 
 #[test]

@@ -66,8 +66,8 @@ pub(crate) struct Walker<'a> {
     ledger: Ledger,
     password_search: PasswordSearch<'a>,
     uses_passwords: bool,
-    /// The number of bytes that wrong passwords produced. They count towards the limits, but are not reported.
-    wrongly_decrypted_bytes: u64,
+    /// The number of bytes that wrong [guesses](Self::guess) produced.
+    misread_bytes: u64,
     /// The number of bytes of the sparse member being read that may still be data, and not holes.
     sparse_data_bytes: Option<u64>,
     /// The number of bytes in holes that were not added to the total size.
@@ -105,7 +105,7 @@ impl<'a> Walker<'a> {
             ledger: Ledger::default(),
             password_search: PasswordSearch::new(options.passwords),
             uses_passwords: false,
-            wrongly_decrypted_bytes: 0,
+            misread_bytes: 0,
             sparse_data_bytes: None,
             free_hole_bytes: 0,
             unused: Vec::new(),
@@ -120,7 +120,7 @@ impl<'a> Walker<'a> {
         let result = self.open_container(bytes, layout);
         debug_assert!(result.is_ok() || !self.report.problems.is_empty(), "stopped without a reason");
         self.report_truncation(bytes);
-        self.report.expanded_bytes -= self.wrongly_decrypted_bytes;
+        self.report.expanded_bytes -= self.misread_bytes;
         let (evidence, skipped) = self.ledger.finish(bytes.len() as u64);
         self.report.skipped = skipped;
         // Ordinary machines have some random data, so a complete archive records it only if it is most of the file.
@@ -348,6 +348,17 @@ impl<'a> Walker<'a> {
         if (self.options.is_expired)() { Err(self.stop(ArchiveProblem::TimeLimit, String::new())) } else { Ok(()) }
     }
 
+    /// Tries one way to decode data. `attempt` returns `None` if that way was wrong. Its output then still counts
+    /// towards the unpacking limits, but is not reported as unpacked.
+    pub(crate) fn guess<T>(&mut self, attempt: impl FnOnce(&mut Self) -> Result<Option<T>>) -> Result<Option<T>> {
+        let real_bytes = self.report.expanded_bytes - self.misread_bytes;
+        let value = attempt(self)?;
+        if value.is_none() {
+            self.misread_bytes = self.report.expanded_bytes - real_bytes;
+        }
+        Ok(value)
+    }
+
     /// Calls `attempt` with each password until it returns `Some` or an error, starting with the password that worked
     /// last.
     ///
@@ -363,12 +374,10 @@ impl<'a> Walker<'a> {
         let mut index = 0;
         while let Some(password) = self.password_search.candidate(index) {
             self.check_deadline()?;
-            let real_bytes = self.report.expanded_bytes - self.wrongly_decrypted_bytes;
-            if let Some(value) = attempt(self, &password)? {
+            if let Some(value) = self.guess(|walker| attempt(walker, &password))? {
                 self.password_search.accept(&password);
                 return Ok(Some(value));
             }
-            self.wrongly_decrypted_bytes = self.report.expanded_bytes - real_bytes;
             index += 1;
         }
         Ok(None)

@@ -57,7 +57,7 @@ impl Extractor {
             content
         };
         if may_have_false_header(entry, &content)
-            && let Some((plain, is_conclusive)) = self.read_plain(entry, data, space, walker)?
+            && let Some((plain, is_conclusive)) = walker.guess(|walker| self.read_plain(entry, data, space, walker))?
         {
             emit(entry, &name, plain, walker)?;
             if is_conclusive && content.bytes().is_empty() {

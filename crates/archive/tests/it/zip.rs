@@ -275,6 +275,16 @@ fn false_compressed_size_of_stored_data_is_ignored() {
 }
 
 #[test]
+fn encrypted_data_that_happens_to_inflate_is_not_counted_as_unpacked() {
+    let mut zip = falsified(6, 1, None);
+    for checksum in [14, position(&zip, b"PK\x01\x02") + 16] {
+        zip[checksum] ^= 1;
+    }
+    let locked = unpack(&zip);
+    assert_eq!((locked.problems(), locked.report.expanded_bytes), (vec![Encrypted], 0));
+}
+
+#[test]
 fn checksum_of_a_prefix_does_not_make_encrypted_data_clean() {
     let mut zip = falsified(0, 1, None);
     let record = position(&zip, b"PK\x01\x02");

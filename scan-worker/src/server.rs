@@ -165,7 +165,8 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         passwords: passwords.clone(),
     };
     let (session, handle, events) = Session::new(session);
-    info!(worker = name, scanners, orchestrators = orchestrators.join(","), "scan worker started");
+    let hash_lanes = hash_lanes.is_some();
+    info!(worker = name, scanners, hash_lanes, orchestrators = orchestrators.join(","), "scan worker started");
     let mut tasks = JoinSet::new();
     tasks.spawn(session.run());
     let mut worker = Worker {

@@ -1,37 +1,85 @@
 //! Chooses an implementation of [`Lanes`] by timing those that the CPU supports.
 
-use std::{hint::black_box, sync::LazyLock, time::Duration};
+use std::{collections::BTreeMap, hint::black_box, sync::LazyLock, time::Duration};
 
-use super::{CompressAll, LANES, Lanes, compress_each, single_code, vector_codes};
+use super::{LANES, Lanes, compress_each, single_code, vector_codes};
 use crate::{BLOCK_BYTES, Block, INITIAL};
 
 /// Lanes are used only if filling all of them takes less time than hashing this many messages one after another. The
 /// rest of the gain pays for gathering the messages.
 const MAX_BREAK_EVEN: u32 = 5;
+/// Number of rounds after which a measurement may end. A round times each [`Run`] once, in about 150 µs.
+const MIN_ROUNDS: usize = 8;
+/// Number of rounds after which lanes are rejected.
+///
+/// While another hardware thread uses the core, lanes slow down by half, but one message hardly does. In a virtual
+/// machine, that can last for hundreds of milliseconds.
+const MAX_ROUNDS: usize = 2048;
 /// The message that is timed.
 const SAMPLE: &[Block] = &[[0; BLOCK_BYTES]; 32];
 
-pub(super) static CHOICE: LazyLock<Choice> = LazyLock::new(measure);
-
 /// The fastest implementation for this CPU.
-pub(super) struct Choice {
-    pub(super) lanes: Lanes,
-    /// Whether it gains enough over hashing one message at a time.
-    pub(super) is_worthwhile: bool,
+pub(super) static FASTEST: LazyLock<Lanes> = LazyLock::new(|| measure(MIN_ROUNDS).lanes);
+/// The fastest implementation, if it gains enough over hashing one message at a time.
+pub(super) static WORTHWHILE: LazyLock<Option<Lanes>> = LazyLock::new(|| {
+    let Choice { lanes, is_worthwhile } = measure(MAX_ROUNDS);
+    is_worthwhile.then_some(lanes)
+});
+
+struct Choice {
+    lanes: Lanes,
+    is_worthwhile: bool,
 }
 
-fn measure() -> Choice {
+fn measure(max_rounds: usize) -> Choice {
     let one = single_code();
-    let time_of_one = shortest_time(&|| one(black_box(&mut { INITIAL }), SAMPLE, SAMPLE));
-    let time_of = |all: CompressAll, messages: usize| {
-        shortest_time(&|| all(black_box(&mut [INITIAL; LANES][..messages]), &[SAMPLE; LANES][..messages]))
-    };
-    let Some(verdict) = choose(&vector_codes(), time_of_one, time_of) else {
+    let codes = vector_codes();
+    let verdict = choose_in_rounds(codes.len(), max_rounds, |run| match run {
+        Run::One => time(|| one(black_box(&mut { INITIAL }), SAMPLE, SAMPLE)),
+        Run::Lanes { code, messages } => {
+            time(|| codes[code](black_box(&mut [INITIAL; LANES][..messages]), &[SAMPLE; LANES][..messages]))
+        }
+    });
+    let Some(Verdict { fastest, break_even, is_worthwhile }) = verdict else {
         let lanes = Lanes { all: compress_each, one, break_even: MAX_BREAK_EVEN as usize };
         return Choice { lanes, is_worthwhile: false };
     };
-    let Verdict { fastest, break_even, is_worthwhile } = verdict;
-    Choice { lanes: Lanes { all: fastest, one, break_even }, is_worthwhile }
+    Choice { lanes: Lanes { all: codes[fastest], one, break_even }, is_worthwhile }
+}
+
+/// One way to hash copies of [`SAMPLE`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Run {
+    /// One message, without lanes.
+    One,
+    /// Several messages, with the vector code that has this index.
+    Lanes { code: usize, messages: usize },
+}
+
+/// Picks one of `codes` vector codes by each run's shortest time. Stops early once that code is worthwhile.
+fn choose_in_rounds(
+    codes: usize,
+    max_rounds: usize,
+    mut time_of: impl FnMut(Run) -> Duration,
+) -> Option<Verdict<usize>> {
+    let candidates: Vec<_> = (0..codes).collect();
+    let mut times = BTreeMap::from([(Run::One, Duration::MAX)]);
+    for &code in &candidates {
+        for messages in (1..MAX_BREAK_EVEN as usize).chain([LANES]) {
+            times.insert(Run::Lanes { code, messages }, Duration::MAX);
+        }
+    }
+    let mut rounds = 0;
+    loop {
+        for (run, shortest) in &mut times {
+            *shortest = time_of(*run).min(*shortest);
+        }
+        rounds += 1;
+        let verdict = choose(&candidates, times[&Run::One], |code, messages| times[&Run::Lanes { code, messages }])?;
+        if rounds >= max_rounds || (rounds >= MIN_ROUNDS && verdict.is_worthwhile) {
+            return Some(verdict);
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -56,15 +104,11 @@ fn choose<C: Copy>(
     Some(Verdict { fastest, break_even: break_even as usize, is_worthwhile })
 }
 
-/// Returns the time of the shortest of several runs: one without an interruption, and with the vector units powered up.
 #[expect(clippy::disallowed_types, reason = "it measures the CPU, which a paused clock cannot")]
-fn shortest_time(run: &dyn Fn()) -> Duration {
-    let timed = |_| {
-        let start = std::time::Instant::now();
-        run();
-        start.elapsed()
-    };
-    (0..16).map(timed).min().expect("there are runs")
+fn time(run: impl FnOnce()) -> Duration {
+    let start = std::time::Instant::now();
+    run();
+    start.elapsed()
 }
 
 #[cfg(test)]
@@ -108,6 +152,37 @@ mod tests {
     fn slow_lanes_keep_a_break_even_that_forced_use_can_reach() {
         let fastest = Cost { fixed: 900, per_message: 0 };
         assert_eq!(verdict(&[fastest]), Some(Verdict { fastest, break_even: 5, is_worthwhile: false }));
+    }
+
+    /// Measures one code whose 8 lanes take 4.4 times as long as one message, or 6.6 times during the first
+    /// `busy_rounds`. Returns the verdict and the number of rounds.
+    fn measure_with_busy_core(busy_rounds: usize) -> (Verdict<usize>, usize) {
+        let mut rounds = 0;
+        let verdict = choose_in_rounds(1, MAX_ROUNDS, |run| match run {
+            Run::One => {
+                rounds += 1;
+                Duration::from_nanos(100)
+            }
+            Run::Lanes { messages, .. } => {
+                let idle = Duration::from_nanos(280 + 20 * messages as u64);
+                if rounds <= busy_rounds { idle * 3 / 2 } else { idle }
+            }
+        });
+        (verdict.unwrap(), rounds)
+    }
+
+    #[test]
+    fn measurement_outlasts_a_busy_core() {
+        for (busy_rounds, rounds) in [(0, 8), (1000, 1001)] {
+            let verdict = Verdict { fastest: 0, break_even: 4, is_worthwhile: true };
+            assert_eq!(measure_with_busy_core(busy_rounds), (verdict, rounds));
+        }
+    }
+
+    #[test]
+    fn measurement_ends_if_lanes_stay_slow() {
+        let verdict = Verdict { fastest: 0, break_even: 5, is_worthwhile: false };
+        assert_eq!(measure_with_busy_core(usize::MAX), (verdict, 2048));
     }
 
     #[test]

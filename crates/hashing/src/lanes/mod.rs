@@ -5,7 +5,7 @@ mod rounds;
 #[cfg(target_arch = "x86_64")]
 mod x86;
 
-use self::choice::CHOICE;
+use self::choice::{FASTEST, WORTHWHILE};
 use crate::{BLOCK_BYTES, Block, CompressOne, Hashes, INITIAL, State, Stitched};
 
 /// Number of messages that are hashed at once.
@@ -39,14 +39,15 @@ impl Default for Partial {
 impl Lanes {
     /// Returns the fastest implementation, or `None` if hashing one message at a time is about as fast on this CPU.
     ///
-    /// The first call times each way, for about 1 ms in total, because the speed of the SHA instructions varies widely.
+    /// The first call times each way, because the speed of the SHA instructions varies widely. That takes about 1 ms,
+    /// or up to 0.4 s while lanes are too slow.
     pub fn detect() -> Option<Self> {
-        CHOICE.is_worthwhile.then_some(CHOICE.lanes)
+        *WORTHWHILE
     }
 
     /// Like [`Self::detect`], but even if lanes gain nothing. Without vector code, it hashes one message at a time.
     pub fn forced() -> Self {
-        CHOICE.lanes
+        *FASTEST
     }
 
     /// Returns the number of messages from which hashing them together is faster than one after another.

@@ -15,7 +15,7 @@ use super::{Measure, NO_GROWTH};
 use crate::arrivals::{self, Arrivals};
 use crate::cluster::{Cluster, Corpora};
 use crate::findings::server::Server;
-use crate::measure::percentile;
+use crate::measure::{peak_memory, percentile, reset_peak_memory};
 use crate::report::{Better, Row};
 use crate::synthetic::{self, CORPUS, Files, PREFIX};
 
@@ -84,6 +84,7 @@ impl<'s> Setup<'s> {
     /// Measures a version whose new rule matches nothing.
     fn unchanged_update(&self, segments: u32) -> Result<Vec<Measure>> {
         let (findings, listed) = (self.inbox.wait_for_index()?, self.cluster.metric(LISTED_OBJECTS)?);
+        reset_peak_memory(self.cluster.worker_pid())?;
         let (time, Requests { leader, worker }) = self.bucket.observe(|| {
             let started = unix_millis();
             push(&self.cluster, self.dir, 2)?;
@@ -101,6 +102,7 @@ impl<'s> Setup<'s> {
             none("objects that the inbox lists", "objects", self.cluster.metric(LISTED_OBJECTS)? - listed),
             Measure::new(row("requests per segment", "requests", worker.requests.len() as f64 / f64::from(segments))),
             Measure::new(row("push to caught up", "s", time.as_secs_f64())),
+            Measure::new(row("worker's peak memory", "MiB", peak_memory(self.cluster.worker_pid())?)),
         ])
     }
 

@@ -4,7 +4,7 @@ use std::{fs::File, io::ErrorKind, os::unix::fs::FileExt};
 
 use types::FileKind;
 
-use crate::{ScanError, mmap};
+use crate::{ReadBuffer, ScanError, mmap};
 
 /// Size of the chunks in which a file is read and searched. A chunk is small enough to stay in the CPU core's cache
 /// between the read and the search.
@@ -51,7 +51,11 @@ pub fn is_mapped(size: u64) -> bool {
 }
 
 /// Calls `consume` with the file's whole content. `buffer` is reusable scratch space.
-pub fn with_contents<T>(file: &File, buffer: &mut Vec<u8>, consume: impl FnOnce(&[u8]) -> T) -> Result<T, ScanError> {
+pub fn with_contents<T>(
+    file: &File,
+    buffer: &mut ReadBuffer,
+    consume: impl FnOnce(&[u8]) -> T,
+) -> Result<T, ScanError> {
     let size = size_of(file)?;
     if is_mapped(size) {
         let mapped = mmap::Mapped::new(file, 0, size).map_err(|_| ScanError::Unreadable)?;
@@ -59,8 +63,8 @@ pub fn with_contents<T>(file: &File, buffer: &mut Vec<u8>, consume: impl FnOnce(
     }
     let size = usize::try_from(size).map_err(|_| ScanError::Unreadable)?;
     // The caller handles files that report a wrong size or change during the scan.
-    buffer.resize(buffer.len().max(size), 0);
-    let filled = fill(file, &mut buffer[..size])?;
+    let buffer = buffer.first(size);
+    let filled = fill(file, buffer)?;
     Ok(consume(&buffer[..filled]))
 }
 
@@ -68,23 +72,50 @@ pub fn with_contents<T>(file: &File, buffer: &mut Vec<u8>, consume: impl FnOnce(
 /// share, so that no match is split between chunks.
 pub(crate) fn any_chunk(
     file: &File,
-    buffer: &mut Vec<u8>,
+    buffer: &mut ReadBuffer,
     overlap: usize,
     mut predicate: impl FnMut(&[u8]) -> Result<bool, ScanError>,
 ) -> Result<bool, ScanError> {
-    buffer.resize(buffer.len().max(overlap + CHUNK_BYTES), 0);
+    // Each read starts at this aligned position, and the bytes kept from the last chunk end there.
+    let start = overlap.next_multiple_of(ReadBuffer::ALIGNMENT);
+    let buffer = buffer.first(start + CHUNK_BYTES);
     let (mut offset, mut kept) = (0, 0);
     loop {
-        let read = read_at(file, &mut buffer[kept..kept + CHUNK_BYTES], offset)?;
+        let read = read_at(file, &mut buffer[start..], offset)?;
         if read == 0 {
             return Ok(false);
         }
-        let filled = kept + read;
-        if predicate(&buffer[..filled])? {
+        let end = start + read;
+        if predicate(&buffer[start - kept..end])? {
             return Ok(true);
         }
         offset += read as u64;
-        kept = overlap.min(filled);
-        buffer.copy_within(filled - kept..filled, 0);
+        kept = overlap.min(kept + read);
+        buffer.copy_within(end - kept..end, start - kept);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn chunks_cover_the_file_and_overlap() {
+        let content: Vec<u8> = (0..=250).cycle().take(2 * CHUNK_BYTES + 5).collect();
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&content).unwrap();
+        let mut buffer = ReadBuffer::default();
+        for overlap in [0, 15, 64, 1000] {
+            let mut chunks = Vec::new();
+            let collect = |chunk: &[u8]| {
+                chunks.push(chunk.to_vec());
+                Ok(false)
+            };
+            assert!(!any_chunk(&file, &mut buffer, overlap, collect).unwrap());
+            let second = &content[CHUNK_BYTES - overlap..2 * CHUNK_BYTES];
+            assert!(chunks == [&content[..CHUNK_BYTES], second, &content[2 * CHUNK_BYTES - overlap..]], "{overlap}");
+        }
     }
 }

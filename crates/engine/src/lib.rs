@@ -40,6 +40,7 @@ mod prefiltered_scan;
 mod program;
 mod program_cache;
 mod raw_compiler;
+mod read_buffer;
 mod reporting;
 mod scan;
 mod self_check;
@@ -67,6 +68,7 @@ pub use modules::{ModuleData, module_names};
 pub use offer::YaraXOffer;
 pub use prefiltered_scan::ProgramScanner;
 pub use program::{FalseNegative, PrefilterMode, Program, ProgramPart, RuleFailure};
+pub use read_buffer::ReadBuffer;
 pub use reporting::{LibyaraLimits, Reporting, set_limits};
 pub use scan::{
     Hit, MAX_MATCH_BYTES_PER_FILE, MAX_MATCH_DATA, MAX_MATCHES_PER_RULE, MetadataValue, PatternMatch, ScanError,

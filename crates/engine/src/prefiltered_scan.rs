@@ -6,8 +6,8 @@ use prefilter::{HashTriggers, Locator, Prefilter, Search};
 use types::{ContentHashes, FileHash};
 
 use crate::{
-    FalseNegative, FileVars, Hit, Program, Reporting, RuleFailure, ScanError, Scanner, TimeLimit, UnitCost, bytes,
-    confirm::Confirmation, cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
+    FalseNegative, FileVars, Hit, Program, ReadBuffer, Reporting, RuleFailure, ScanError, Scanner, TimeLimit, UnitCost,
+    bytes, confirm::Confirmation, cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
 };
 
 /// After a file with candidates, this many open files are read whole, without first trying to rule them out in chunks.
@@ -31,7 +31,7 @@ pub struct ProgramScanner<'p> {
     rule_failures: Vec<RuleFailure>,
     costs: Costs,
     /// Buffer for files that are read instead of mapped.
-    buffer: Vec<u8>,
+    buffer: ReadBuffer,
 }
 
 impl<'p> ProgramScanner<'p> {
@@ -48,7 +48,7 @@ impl<'p> ProgramScanner<'p> {
             false_negatives: Vec::new(),
             rule_failures: Vec::new(),
             costs: Costs::default(),
-            buffer: Vec::new(),
+            buffer: ReadBuffer::default(),
         }
     }
 
@@ -210,7 +210,7 @@ impl<'p> ProgramScanner<'p> {
 
     /// Returns `false` if a fast search for literals shows that no unit can match the file. If the program has few
     /// rules, most files are ruled out this way.
-    fn may_match(&self, file: &File, buffer: &mut Vec<u8>, deadline: Deadline) -> Result<bool, ScanError> {
+    fn may_match(&self, file: &File, buffer: &mut ReadBuffer, deadline: Deadline) -> Result<bool, ScanError> {
         let Some(prefilter) = &self.program.prefilter else { return Ok(true) };
         let Some(fast) = prefilter.small_set(bytes::kind_of(file)?) else { return Ok(true) };
         bytes::any_chunk(file, buffer, fast.overlap(), |chunk| {

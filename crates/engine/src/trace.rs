@@ -7,7 +7,7 @@ use std::{fs::File, io::Write as _, time::Duration};
 
 use yara::{CallbackMsg, CallbackReturn, YrObject, YrObjectValue};
 
-use crate::{Compiled, FileVars, Reporting, ScanError, bytes, deadline::Deadline};
+use crate::{Compiled, FileVars, ReadBuffer, Reporting, ScanError, bytes, deadline::Deadline};
 
 /// Maximum trace output per file. A loop in a condition can log an unlimited amount.
 const MAX_OUTPUT_BYTES: usize = 256 << 20;
@@ -29,7 +29,7 @@ pub fn trace_file(
     file: &File,
     timeout: Duration,
 ) -> Result<Vec<u8>, ScanError> {
-    bytes::with_contents(file, &mut Vec::new(), |bytes| trace(rules, options, reporting, bytes, timeout))?
+    bytes::with_contents(file, &mut ReadBuffer::default(), |bytes| trace(rules, options, reporting, bytes, timeout))?
 }
 
 /// Evaluates `rules` on a file's bytes and returns the output, in the format of the `yara` command.

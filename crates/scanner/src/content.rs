@@ -5,6 +5,7 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt as _};
 
+use engine::ReadBuffer;
 use rustix::fs::fstat;
 
 /// Maximum number of bytes read from a file whose real size is unknown. Such a file cannot be memory-mapped, so it must
@@ -20,13 +21,12 @@ const PROBE_BYTES: usize = 8;
 /// `size` is the reported size. If that size is correct, reading the file usually takes one system call.
 ///
 /// Errors: [`io::ErrorKind::FileTooLarge`] if the content exceeds [`MAX_UNSIZED_BYTES`], and any error of `pread`.
-pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::Result<&'b [u8]> {
+pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut ReadBuffer) -> io::Result<&'b [u8]> {
     let size = usize::try_from(size).unwrap_or(usize::MAX).min(MAX_UNSIZED_BYTES);
     let mut capacity = (size + 1).next_multiple_of(PAGE_BYTES);
     let mut filled = 0;
     loop {
-        buffer.resize(capacity.max(buffer.len()), 0);
-        let read = read_at(file, &mut buffer[filled..capacity], filled as u64)?;
+        let read = read_at(file, &mut buffer.first(capacity)[filled..], filled as u64)?;
         filled += read;
         if filled > MAX_UNSIZED_BYTES {
             let message =
@@ -36,7 +36,7 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
         // If a short read ends at the reported size, assume end of file and save a system call. This does not apply at
         // a page boundary, because some files return whole pages per read.
         if read == 0 || (filled == size && !size.is_multiple_of(PAGE_BYTES)) {
-            return Ok(&buffer[..filled]);
+            return Ok(buffer.first(filled));
         }
         if filled == capacity {
             capacity = (2 * capacity).min(MAX_UNSIZED_BYTES + PAGE_BYTES);
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn reads_all_content_regardless_of_reported_size() {
-        let mut buffer = Vec::new();
+        let mut buffer = ReadBuffer::default();
         for length in [100_000, 0, 1, 4095, 4096, 4097, 8192] {
             let content: Vec<u8> = (0..=250).cycle().take(length).collect();
             let file = file_with(&content);
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn endless_content_is_an_error() {
-        let error = read_to_end(&File::open("/dev/zero").unwrap(), 0, &mut Vec::new()).unwrap_err();
+        let error = read_to_end(&File::open("/dev/zero").unwrap(), 0, &mut ReadBuffer::default()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::FileTooLarge);
     }
 

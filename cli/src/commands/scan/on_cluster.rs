@@ -153,7 +153,7 @@ fn open_upload(path: &Path) -> io::Result<(Named, Option<WatchedFile>)> {
     let bytes = file.metadata()?.len();
     // The size is sent before the content, so it must be exact.
     if content::has_wrong_size(&file, bytes)? {
-        let mut buffer = Vec::new();
+        let mut buffer = engine::ReadBuffer::default();
         let all = content::read_to_end(&file, bytes, &mut buffer)?;
         file = memfd_create("dragnet-content", MemfdFlags::CLOEXEC)?.into();
         file.write_all_at(all, 0)?;

@@ -47,7 +47,8 @@ fn respond(sandbox: &Sandbox, file: &File, socket: &mut UnixStream) -> Result<Ou
     socket.read_to_end(&mut encoded)?;
     let request: Request = rmp_serde::from_slice(&encoded)?;
     let spill = spill.map(|file| SpillFile::new(Rc::new(file), request.min_free_bytes));
-    let (size, mut buffer) = (u64::try_from(rustix::fs::fstat(file)?.st_size)?, Vec::new());
+    let size = u64::try_from(rustix::fs::fstat(file)?.st_size)?;
+    let mut buffer = engine::ReadBuffer::default();
     if content::has_wrong_size(file, size)? {
         return Ok(examine::examine(content::read_to_end(file, size, &mut buffer)?, &request, spill, sink));
     }

@@ -5,7 +5,7 @@ use std::{borrow::Cow, cell::RefCell, fs::File, os::unix::fs::FileExt as _, rc::
 
 use archive::upx;
 use content_index::Builder;
-use engine::{CpuInstant, FileVars, ProgramScanner, ScanError, TimeLimit};
+use engine::{CpuInstant, FileVars, ProgramScanner, ReadBuffer, ScanError, TimeLimit};
 use scanner::{
     Passwords, content,
     one_pass::OnePass,
@@ -54,11 +54,11 @@ impl FileScan<'_> {
     pub(super) fn run(
         &self,
         scanner: &mut ProgramScanner<'_>,
-        buffer: &mut Vec<u8>,
+        buffer: &mut ReadBuffer,
         builder: &mut Builder,
     ) -> ScanOutcome {
-        if buffer.len() > MAX_RETAINED_BUFFER_BYTES {
-            *buffer = Vec::new();
+        if buffer.capacity() > MAX_RETAINED_BUFFER_BYTES {
+            *buffer = ReadBuffer::default();
         }
         let path = &self.request.path[..];
         let size = self.request.size;
@@ -74,7 +74,7 @@ impl FileScan<'_> {
     fn scan_small(
         &self,
         scanner: &mut ProgramScanner<'_>,
-        buffer: &mut Vec<u8>,
+        buffer: &mut ReadBuffer,
         indexer: Option<Indexer<'_>>,
     ) -> Result<ScanOutcome, ScanError> {
         let bytes = content::read_to_end(self.file, self.request.size, buffer).map_err(|_| ScanError::Unreadable)?;
@@ -84,7 +84,7 @@ impl FileScan<'_> {
     fn scan_large(
         &self,
         scanner: &mut ProgramScanner<'_>,
-        buffer: &mut Vec<u8>,
+        buffer: &mut ReadBuffer,
         indexer: Option<Indexer<'_>>,
     ) -> Result<ScanOutcome, ScanError> {
         let size = self.request.size;

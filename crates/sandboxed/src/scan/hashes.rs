@@ -8,7 +8,7 @@ use std::{fs::File, io, os::unix::fs::FileExt as _};
 use archive::Visited;
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use corpus::{MemberBudget, MemberIdentity};
-use engine::{CpuInstant, TimeLimit};
+use engine::{CpuInstant, ReadBuffer, TimeLimit};
 use hashing::Stitched;
 use md5::{Digest as _, Md5};
 use scanner::{
@@ -30,11 +30,11 @@ pub(super) fn sha256(content: &[u8], known: &[FileHash]) -> Digest {
 }
 
 /// Returns the SHA-256 of a file, without mapping it. `buffer` is reusable scratch space.
-pub(super) fn sha256_of_file(file: &File, buffer: &mut Vec<u8>) -> io::Result<Digest> {
-    buffer.resize(CHUNK_BYTES.max(buffer.len()), 0);
+pub(super) fn sha256_of_file(file: &File, buffer: &mut ReadBuffer) -> io::Result<Digest> {
+    let buffer = buffer.first(CHUNK_BYTES);
     let (mut context, mut offset) = (Context::new(&SHA256), 0);
     loop {
-        match file.read_at(&mut buffer[..CHUNK_BYTES], offset) {
+        match file.read_at(buffer, offset) {
             Ok(0) => return Ok(Digest::from_bytes(finish(context))),
             Ok(read) => {
                 context.update(&buffer[..read]);

@@ -70,7 +70,7 @@ mod tests {
         for (size, is_mapped) in [(4 << 20, false), ((4 << 20) + 1, true)] {
             let file = tempfile::tempfile().unwrap();
             file.set_len(size).unwrap();
-            let seen = engine::with_contents(&file, &mut Vec::new(), |bytes| {
+            let seen = engine::with_contents(&file, &mut engine::ReadBuffer::default(), |bytes| {
                 assert!(Fingerprinted::new(&known, bytes).confirm().is_some());
                 let content = Fingerprinted::new(&known, bytes);
                 file.write_all_at(b"x", 1000).unwrap();

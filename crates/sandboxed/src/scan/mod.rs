@@ -25,7 +25,8 @@ use std::{
 };
 
 use engine::{
-    CpuInstant, ModuleData, PrefilterMode, Preload, Program, ProgramPart, ProgramScanner, Reporting, TimeLimit,
+    CpuInstant, ModuleData, PrefilterMode, Preload, Program, ProgramPart, ProgramScanner, ReadBuffer, Reporting,
+    TimeLimit,
 };
 use hashing::Lanes;
 use scanner::{
@@ -113,7 +114,7 @@ fn run(sandbox: &Sandbox, yara_x: bool, may_spill: bool) -> Result<(), Error> {
         strict_timeout,
         reporting,
         trace,
-        buffer: Vec::new(),
+        buffer: ReadBuffer::default(),
         signatures: content_index::Builder::default(),
         users,
         passwords: Arc::default(),
@@ -208,7 +209,7 @@ struct ScanContext {
     reporting: Reporting,
     trace: Option<wire::Trace>,
     /// Read buffer for small files. Larger files are memory-mapped instead.
-    buffer: Vec<u8>,
+    buffer: ReadBuffer,
     signatures: content_index::Builder,
     users: UserNames,
     passwords: Arc<Passwords>,

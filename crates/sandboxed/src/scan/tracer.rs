@@ -2,7 +2,7 @@
 
 use std::{fs::File, time::Duration};
 
-use engine::{CompileFailure, Compiled, Part, Reporting, ScanError, TraceOptions};
+use engine::{CompileFailure, Compiled, Part, ReadBuffer, Reporting, ScanError, TraceOptions};
 use scanner::{
     content,
     wire::{ScanOutcome, Trace},
@@ -31,7 +31,7 @@ impl Tracer {
             engine::trace_file(&self.rules, self.options, reporting, file, timeout)
         } else {
             // Kernel files, such as those in `/proc`, report a wrong size.
-            match content::read_to_end(file, 0, &mut Vec::new()) {
+            match content::read_to_end(file, 0, &mut ReadBuffer::default()) {
                 Ok(bytes) => engine::trace(&self.rules, self.options, reporting, bytes, timeout),
                 Err(_) => Err(ScanError::Unreadable),
             }

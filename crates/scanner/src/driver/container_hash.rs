@@ -13,6 +13,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
+use engine::ReadBuffer;
 use tracing::warn;
 use types::ContentHashes;
 
@@ -95,12 +96,13 @@ impl Drop for ContainerHash {
 
 impl Shared {
     fn hash(&self, file: &File, size: u64, all: bool) -> io::Result<ContentHashes> {
-        let (mut pass, mut buffer) = (OnePass::new(all), vec![0_u8; CHUNK_BYTES]);
+        let mut pass = OnePass::new(all);
+        let mut buffer = ReadBuffer::default();
         for offset in (0..size).step_by(CHUNK_BYTES) {
             if self.is_cancelled.load(Relaxed) {
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            let chunk = &mut buffer[..usize::try_from(size - offset).unwrap_or(usize::MAX).min(CHUNK_BYTES)];
+            let chunk = buffer.first(usize::try_from(size - offset).unwrap_or(usize::MAX).min(CHUNK_BYTES));
             file.read_exact_at(chunk, offset)?;
             pass.update(chunk);
             self.offset.store(offset + chunk.len() as u64, Relaxed);

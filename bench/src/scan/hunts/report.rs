@@ -114,6 +114,12 @@ impl Results {
         self.runs_of(program, phase).map(|run| run.cost).collect()
     }
 
+    /// Returns whether `program` is a peer that another has beaten so far. No ratio uses its time.
+    pub(super) fn is_slower_peer(&self, program: Program, phase: Phase) -> bool {
+        let fastest = self.fastest_peer(Variant::Plain, phase);
+        matches!(program, Program::Peer(_)) && fastest.is_some_and(|(peer, _)| peer != program)
+    }
+
     /// Fails unless all rounds of Dragnet and of the earlier build have the same findings.
     pub(super) fn check_earlier_findings(&self) -> Result<()> {
         for Run { program, phase, findings, .. } in &self.runs {
@@ -255,6 +261,14 @@ mod tests {
         assert_eq!(rows[0].what, "hosts, plain, first hunt: against boreal");
         assert_eq!(verdicts(&rows, "s"), [(Some(2.0), Some(true)), (Some(1.5), Some(false))]);
         assert_eq!(verdicts(&rows, "pairs"), [(None, Some(true)); 4]);
+    }
+
+    #[test]
+    fn only_a_beaten_peer_may_skip_rounds() {
+        let results = results(Variant::Plain);
+        let programs = [Program::Peer(Side::Yr), Program::Peer(Side::Boreal), Program::Dragnet(Variant::Plain)];
+        assert_eq!(programs.map(|program| results.is_slower_peer(program, Phase::First)), [true, false, false]);
+        assert_eq!(programs.map(|program| results.is_slower_peer(program, Phase::Update)), [false, true, false]);
     }
 
     #[test]

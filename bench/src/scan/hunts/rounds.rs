@@ -41,10 +41,10 @@ impl Bench<'_> {
                 let command = Side::Earlier(Cache::Empty);
                 self.scan(Program::Command(command), command, corpus, &mut results)?;
             }
-            for peer in std::mem::take(&mut results.peers) {
-                match self.scan(Program::Peer(peer), peer, corpus, &mut results) {
-                    Ok(()) => results.peers.push(peer),
-                    Err(error) => results.failures.push(format!("{peer}: {error:#}")),
+            for peer in results.peers.clone() {
+                if let Err(error) = self.scan(Program::Peer(peer), peer, corpus, &mut results) {
+                    results.peers.retain(|other| *other != peer);
+                    results.failures.push(format!("{peer}: {error:#}"));
                 }
             }
             if let Some(bucket) = &corpus.bucket
@@ -88,7 +88,7 @@ impl Bench<'_> {
     fn scan(&self, program: Program, side: Side, corpus: &Corpus, results: &mut Results) -> Result<()> {
         let caches = tempfile::tempdir().context("failed to create a directory for caches")?;
         for phase in Phase::ALL {
-            if !has_time_left(&results.costs(program, phase)) {
+            if results.is_slower_peer(program, phase) && !has_time_left(&results.costs(program, phase)) {
                 continue;
             }
             let rules = self.sources.added(phase).to_owned();

@@ -55,6 +55,8 @@ const ENGINE_ITEMS: &[&str] = &[
     "summarize",
     "variables",
     "version_of",
+    // Memory for the bytes of a file
+    "ReadBuffer",
     // The setup of a process
     "reserve_heap",
     "set_limits",
